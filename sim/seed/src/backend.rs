@@ -4,7 +4,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use host::{Chunks, Class, Event, Mono, TrySendError, Wall};
 use crate::draw::mix;
 use crate::shared::{Locked, Shared};
 use crate::task::spawn;
-use crate::world::{Waits, World};
+use crate::world::{Request, Waits, World};
 
 /// A ticket of an ended boot: it never completes.
 const NEVER: Ticket = Ticket::MAX;
@@ -48,6 +48,38 @@ impl SimBackend {
     }
 }
 
+fn submit(w: &mut World, host: usize, op: Op) -> Ticket {
+    let done = match op {
+        Op::Open { path, mode } => w.open(host, &path, mode),
+        Op::Rename { from, to } => w.rename(host, &from, &to),
+        Op::Remove { path } => w.remove(host, &path),
+        Op::List { prefix } => Ok(Done::Names(w.hosts[host].files.list(&prefix))),
+        Op::Truncate { file, len } => w.truncate(host, file, len),
+        Op::Len { file } => w.file_len(host, file),
+        Op::Space => Ok(Done::Number(w.hosts[host].files.space_left())),
+        Op::Listen { addr } => w.listen(host, &addr),
+        // These may take their time.
+        Op::Sleep { until } => return w.submit_sleep(host, until),
+        Op::Append { file, data, class } => return w.append(host, file, data, class),
+        Op::WriteAt { file, extents, class } => return w.write_at(host, file, &extents, class),
+        Op::ReadAt { file, offset, len } => return w.read_at(host, file, offset, len),
+        Op::Sync { file, class } => return w.sync(host, file, class),
+        Op::SyncDir => return w.sync_dir(host),
+        Op::Accept { listener } => return w.submit_accept(host, listener),
+        Op::Dial { addr, within, style } => return w.submit_dial(host, &addr, within, style),
+        Op::Send { conn, class, frame } => {
+            return w.submit_send(host, conn as usize, class, frame);
+        }
+        Op::Recv { conn } => return w.submit_recv(host, conn as usize),
+        Op::Hold { thread, work } => return w.submit_hold(host, thread, work),
+        Op::Block { thread } => return w.submit_block(host, thread),
+        Op::Stopping => return w.submit_stopping(host),
+        Op::Join { task } => return w.submit_join(host, task),
+        Op::Collect => return w.submit_collect(host),
+    };
+    w.ready(host, done)
+}
+
 impl Arm for SimBackend {
     fn name(&self) -> &str {
         &self.name
@@ -55,41 +87,24 @@ impl Arm for SimBackend {
 
     fn submit(&self, op: Op) -> Ticket {
         let Some(mut world) = self.world() else { return NEVER };
-        let (w, host) = (&mut *world, self.host);
-        let done = match op {
-            Op::Open { path, mode } => w.open(host, &path, mode),
-            Op::Rename { from, to } => w.rename(host, &from, &to),
-            Op::Remove { path } => w.remove(host, &path),
-            Op::List { prefix } => Ok(Done::Names(w.hosts[host].files.list(&prefix))),
-            Op::Truncate { file, len } => w.truncate(host, file, len),
-            Op::Len { file } => w.file_len(host, file),
-            Op::Space => Ok(Done::Number(w.hosts[host].files.space_left())),
-            Op::Listen { addr } => w.listen(host, &addr),
-            // These may take their time.
-            Op::Sleep { until } => return w.submit_sleep(host, until),
-            Op::Append { file, data, class } => return w.append(host, file, data, class),
-            Op::WriteAt { file, extents, class } => return w.write_at(host, file, &extents, class),
-            Op::ReadAt { file, offset, len } => return w.read_at(host, file, offset, len),
-            Op::Sync { file, class } => return w.sync(host, file, class),
-            Op::SyncDir => return w.sync_dir(host),
-            Op::Accept { listener } => return w.submit_accept(host, listener),
-            Op::Dial { addr, within, style } => return w.submit_dial(host, &addr, within, style),
-            Op::Send { conn, class, frame } => {
-                return w.submit_send(host, conn as usize, class, frame);
-            }
-            Op::Recv { conn } => return w.submit_recv(host, conn as usize),
-            Op::Hold { thread, work } => return w.submit_hold(host, thread, work),
-            Op::Block { thread } => return w.submit_block(host, thread),
-            Op::Stopping => return w.submit_stopping(host),
-            Op::Join { task } => return w.submit_join(host, task),
-            Op::Collect => return w.submit_collect(host),
-        };
-        w.ready(host, done)
+        let request = world.observed.is_some().then(|| Request::of(&op));
+        let ticket = submit(&mut world, self.host, op);
+        if let Some(request) = request {
+            world.show_request(self.host, ticket, request);
+        }
+        ticket
     }
 
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
         match self.world() {
-            Some(mut world) if ticket != NEVER => world.poll_slot(ticket, cx.waker()),
+            Some(mut world) if ticket != NEVER => {
+                if world.observed.is_none() {
+                    return world.poll_slot(ticket, cx.waker());
+                }
+                let answer = ready!(world.poll_slot(ticket, cx.waker()));
+                world.show_answer(self.host, ticket, Some(&answer));
+                Poll::Ready(answer)
+            }
             _ => Poll::Pending,
         }
     }
@@ -99,6 +114,7 @@ impl Arm for SimBackend {
         if ticket == NEVER {
             return;
         }
+        world.show_answer(self.host, ticket, None);
         if let Some(Waits::Recv(end)) = world.free_slot(ticket) {
             world.forget_recv(end, ticket);
         }

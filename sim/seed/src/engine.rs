@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use host::{Host, Members};
@@ -22,6 +23,7 @@ use crate::backend::SimBackend;
 use crate::branch::Branch;
 use crate::event::KernelEvent;
 use crate::fault::Fault;
+use crate::observe::Audience;
 use crate::outcome::{Class, Violation};
 use crate::plan::{Drawn, Fired, Mask};
 use crate::profile::Profile;
@@ -70,6 +72,7 @@ pub(crate) struct Setup {
     pub fork_from: usize,
     /// When somebody wants to see how things stand.
     pub look_at: Option<Time>,
+    pub audience: Audience,
 }
 
 /// What only the engine knows at the end.
@@ -313,6 +316,9 @@ impl Future for Engine {
             let idle = due.is_none();
             if let Some((at, due)) = due {
                 self.handled += 1;
+                if let Some(reached_ns) = &self.setup.audience.reached_ns {
+                    reached_ns.store(at, Ordering::Relaxed);
+                }
                 self.handle(at, due);
             }
             self.flush();

@@ -12,6 +12,7 @@ use crate::Time;
 use crate::check::{Check, Conclusion, Excused, Fact, Finding, Measure, Property, View};
 use crate::event::{ClientEvent, KernelEvent, OpEnd};
 use crate::mask::Op;
+use crate::observe::Seen;
 use crate::verdict::{Excuse, Line, Violation};
 pub use crate::world::Trigger;
 use crate::world::{Said, World};
@@ -173,6 +174,7 @@ impl History {
         self.trigger(host, event.word());
         self.awaited.note(event.word());
         self.write_line(world, host, now, event);
+        world.show(|| Seen::Event { by: world.actor(host), event });
         let fact = Fact { at: now, host, boot, event };
         let view = View { world, roles: &self.roles };
         let mut found: Vec<(String, Finding, bool)> = Vec::new();
@@ -197,6 +199,7 @@ impl History {
             }
         }
         for (check, finding, expected) in found {
+            world.show(|| Seen::Violated);
             world.stop |= !expected;
             self.violated(violation(world, check, now, finding), expected);
         }
@@ -249,10 +252,10 @@ impl History {
             "{}",
             event.text()
         );
+        let asked = matches!(self.level, Trace::Short | Trace::Full);
         let wanted = match self.level {
-            Trace::Off | Trace::Ops => false,
-            Trace::Short => event.weight() >= Weight::Detail,
             Trace::Full => true,
+            _ => (asked || world.observed.is_some()) && event.weight() >= Weight::Detail,
         };
         if !wanted {
             return;
@@ -266,7 +269,9 @@ impl History {
             Some(role) => role.mark,
             None => ' ',
         };
-        world.history_bytes += event.text().len() as u64 + LINE_BYTES;
+        if asked {
+            world.history_bytes += event.text().len() as u64 + LINE_BYTES;
+        }
         self.trace.push(Line {
             at,
             host: world.hosts[host].name.clone(),

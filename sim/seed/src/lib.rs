@@ -29,6 +29,7 @@ pub mod fault;
 pub mod history;
 mod mask;
 pub mod model;
+pub mod observe;
 pub mod outcome;
 pub mod plan;
 pub mod profile;

@@ -23,6 +23,7 @@ use crate::check::{Instants, Measure, Unit};
 use crate::draw::Draws;
 use crate::engine::{Engine, PlanLine, Report, Setup};
 use crate::history::{History, Trace, Watch};
+use crate::observe::Audience;
 use crate::outcome::{Class, Outcome, SymptomSeen, Verdict};
 use crate::plan::{Plan, Sky};
 use crate::registry::{Property, Registry, near, unknown};
@@ -93,6 +94,16 @@ pub fn run(
     registry: &'static Registry,
     options: &Options,
 ) -> Result<Outcome, String> {
+    run_before(scenario, registry, options, Audience::default())
+}
+
+/// The same run before an audience, which changes nothing in it.
+pub fn run_before(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    audience: Audience,
+) -> Result<Outcome, String> {
     let draws = Draws::new(options.seed);
     let boot = scenario.boot(registry, &draws)?;
     let mut plan = match &options.plan {
@@ -114,7 +125,7 @@ pub fn run(
         }
     }
     let watches = watches(scenario, registry, &options.mute)?;
-    let setup = setup(scenario, registry, boot, (&plan, fork_from), options)?;
+    let setup = setup(scenario, registry, boot, (&plan, fork_from), options, audience)?;
     contain_panics();
     let (scenario, options) = (scenario.clone(), options.clone());
     let thread = std::thread::Builder::new()
@@ -161,6 +172,7 @@ fn setup(
     boot: crate::registry::Boot,
     (plan, fork_from): (&Plan, usize),
     options: &Options,
+    audience: Audience,
 ) -> Result<Setup, String> {
     let mut lines = Vec::new();
     for drawn in &plan.drawn {
@@ -197,6 +209,7 @@ fn setup(
         fork: options.branch,
         fork_from,
         look_at: options.look_at,
+        audience,
     })
 }
 
@@ -255,6 +268,9 @@ fn on_thread(
         }
         history.reach = options.explore.as_ref().map(|(word, _)| word.clone());
         history.said = options.look_at.map(|_| Default::default());
+        if let Some(observer) = &setup.audience.observer {
+            world.admit_observer(observer.clone());
+        }
         shared.install(world, history);
         let report = Engine::new(shared.clone(), setup).await;
         let after = canary();

@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 use host::arm::BoxFuture;
 
 use crate::shared::Shared;
-use crate::world::{Due, Gate, World};
+use crate::world::{Due, Gate, Tap, World};
 
 thread_local! {
     static LAST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
@@ -60,7 +60,8 @@ pub(crate) fn spawn(
 ) -> u64 {
     let (id, cell) = world.add_task(host, thread, what, future);
     let boot = world.hosts[host].boot;
-    let wrapper = Wrapper { shared: shared.clone(), id, host, boot, cell };
+    let tap = world.observed.is_some().then(|| Tap::new(host));
+    let wrapper = Wrapper { shared: shared.clone(), id, host, boot, cell, tap };
     world.hosts[host].node.as_ref().expect("given to every host").spawn(wrapper);
     id
 }
@@ -71,6 +72,7 @@ struct Wrapper {
     host: usize,
     boot: u32,
     cell: Arc<std::sync::Mutex<Option<BoxFuture>>>,
+    tap: Option<Arc<Tap>>,
 }
 
 impl Future for Wrapper {
@@ -94,7 +96,10 @@ impl Future for Wrapper {
         let Some(future) = slot.as_mut() else { return Poll::Ready(()) };
         let polled = contained(|| {
             assert!(!doomed, "a fault made this task panic");
-            future.as_mut().poll(cx)
+            match &self.tap {
+                None => future.as_mut().poll(cx),
+                Some(tap) => tap.poll(future, cx.waker()),
+            }
         });
         let mut end = None;
         let outcome = match polled {

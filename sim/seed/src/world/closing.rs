@@ -42,6 +42,7 @@ impl World {
                 }
             }
             Close::Reader => {
+                self.show_never_read(end, usize::MAX);
                 let e = &mut self.net.ends[end];
                 e.reader_gone = true;
                 let bytes: u64 = e.inbox.drain(..).map(|f| f.len()).sum();
@@ -87,6 +88,7 @@ impl World {
     /// Nothing more goes in or out of this end; everybody who waits on it learns why.
     pub(super) fn break_end(&mut self, end: usize, kind: ErrorKind) {
         self.haunts(end);
+        self.show_broken(end);
         let e = &mut self.net.ends[end];
         e.broken = Some(kind);
         e.readable = 0;
@@ -115,6 +117,7 @@ impl World {
             let whole = e.broken.is_none();
             self.break_end(end, ErrorKind::ConnectionAborted);
             self.net.ends[end].dead = true;
+            self.show_never_read(end, usize::MAX);
             if orderly && whole {
                 self.send_reset(end);
             }

@@ -16,6 +16,7 @@ use host::Style;
 use super::net::{Item, Parked};
 use super::{Due, World};
 use crate::event::KernelEvent;
+use crate::observe::Step;
 
 impl World {
     pub(crate) fn cut(&mut self, from: usize, to: usize, line: usize) {
@@ -87,6 +88,7 @@ impl World {
         for item in parked.into_iter().rev() {
             let Parked::Item(end, item) = item else { continue };
             if self.net.ends[end].style == Style::Datagram || self.net.ends[end].broken.is_some() {
+                self.show_step(&item, Step::Lost("the link that held it was cut"));
                 continue;
             }
             if self.net.ends[end].held.is_empty() {
@@ -100,6 +102,7 @@ impl World {
 
     /// The link keeps what this end sends.
     pub(super) fn park(&mut self, end: usize, item: Item) {
+        self.show_step(&item, Step::Held);
         let e = &self.net.ends[end];
         let (from, to) = (e.host, e.peer_host);
         self.book_silence(from, to, None);

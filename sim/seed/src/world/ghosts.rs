@@ -58,7 +58,7 @@ impl World {
 
     /// A connection that may have a ghost sends.
     pub(super) fn remember(&mut self, end: usize, item: &Item) {
-        if let (Some(echo), Item::Frame(class, frame)) = (&mut self.net.ends[end].echo, item)
+        if let (Some(echo), Item::Frame(class, frame, _)) = (&mut self.net.ends[end].echo, item)
             && echo.frames.len() < FRAMES_MAX
         {
             echo.frames.push((*class, frame.clone()));
@@ -80,7 +80,8 @@ impl World {
         let ghost = self.connect((from, to, echo.port), Style::Stream);
         self.net.ends[ghost].reader_gone = true;
         for (class, frame) in echo.frames {
-            self.put_on_link(ghost, Item::Frame(class, frame));
+            let item = self.numbered(ghost, class, frame);
+            self.put_on_link(ghost, item);
         }
         self.close(ghost, Close::Half);
     }

@@ -19,6 +19,7 @@ mod ghosts;
 mod memory;
 mod moments;
 mod net;
+mod observed;
 mod patience;
 mod power;
 mod process;
@@ -56,6 +57,7 @@ pub(crate) use memory::Collecting;
 pub use moments::{EACH, Trigger};
 pub(crate) use moments::{Moment, Moments};
 pub(crate) use net::{Item, Links, NetState, Port};
+pub(crate) use observed::{Observed, Request, Tap};
 pub(crate) use power::Tearing;
 pub(crate) use process::{Gate, HostThread, TaskState};
 pub(crate) use sight::Said;
@@ -283,6 +285,8 @@ pub struct World {
     pub(crate) charged: BTreeSet<&'static str>,
     /// Clients that are not done.
     pub(crate) clients_left: usize,
+    /// Who looks on.
+    pub(crate) observed: Option<Box<Observed>>,
     next_job: u64,
     /// Outcomes of slots whose completion is scheduled.
     later: BTreeMap<Ticket, Done>,

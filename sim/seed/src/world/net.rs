@@ -23,6 +23,7 @@ use crate::Time;
 use crate::draw::Weather;
 use crate::model::link::{Fate, Link, LinkLaw};
 use crate::model::overlaps::Overlaps;
+use crate::observe::Step;
 
 /// Bytes that a frame costs on the link besides its own: headers of the layers below.
 const FRAME_OVERHEAD: u64 = 70;
@@ -30,8 +31,8 @@ const FRAME_OVERHEAD: u64 = 70;
 /// What travels.
 #[derive(Debug)]
 pub(crate) enum Item {
-    /// A frame.
-    Frame(Class, Chunks),
+    /// A frame, and the number by which an observer knows it.
+    Frame(Class, Chunks, u64),
     /// The orderly end of one direction.
     Fin,
 }
@@ -39,7 +40,7 @@ pub(crate) enum Item {
 impl Item {
     pub(super) fn bytes(&self) -> u64 {
         match self {
-            Item::Frame(_, frame) => frame.len(),
+            Item::Frame(_, frame, _) => frame.len(),
             Item::Fin => 0,
         }
     }
@@ -271,9 +272,10 @@ impl World {
         if let Some(kind) = self.end_error(end) {
             return self.ready(host, Err(kind.into()));
         }
-        let Some(item) = self.send_now(end, class, frame) else {
+        let Some(frame) = self.send_now(end, class, frame) else {
             return self.ready(host, Ok(Done::Unit));
         };
+        let item = self.numbered(end, class, frame);
         let ticket = self.slot(host, Waits::Send(end));
         self.queue_bytes += item.bytes();
         self.net.ends[end].queue.push_back((Some(ticket), item));
@@ -294,18 +296,21 @@ impl World {
     }
 
     /// Sends a frame, unless it has to wait for the window: then it comes back.
-    fn send_now(&mut self, end: usize, class: Class, frame: Chunks) -> Option<Item> {
+    fn send_now(&mut self, end: usize, class: Class, frame: Chunks) -> Option<Chunks> {
         if self.links.tricky > 0 && self.is_dropped(end, class) {
+            let item = self.numbered(end, class, frame);
+            self.show_step(&item, Step::Lost("a fault dropped it for its class"));
             return None;
         }
-        let item = Item::Frame(class, frame);
         if self.net.ends[end].style == Style::Datagram {
+            let item = self.numbered(end, class, frame);
             self.send_datagram(end, item);
             return None;
         }
-        if !self.net.ends[end].queue.is_empty() || !self.window_has_room(end, item.bytes()) {
-            return Some(item);
+        if !self.net.ends[end].queue.is_empty() || !self.window_has_room(end, frame.len()) {
+            return Some(frame);
         }
+        let item = self.numbered(end, class, frame);
         self.put_on_link(end, item);
         None
     }
@@ -313,6 +318,7 @@ impl World {
     pub(super) fn send_datagram(&mut self, end: usize, item: Item) {
         let (from, to) = (self.net.ends[end].host, self.net.ends[end].peer_host);
         if !self.is_carried(end) {
+            self.show_step(&item, Step::Lost("the link was cut, or the host had no power"));
             return self.book_silence(from, to, Some(end));
         }
         if self.links.is_held(from, to) {
@@ -331,6 +337,8 @@ impl World {
                 return self.trick_datagram(end, at, item);
             }
             self.datagram_arrives(end, at, item);
+        } else {
+            self.show_step(&item, Step::Lost("the link lost it"));
         }
     }
 

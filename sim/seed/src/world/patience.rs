@@ -16,6 +16,7 @@ use host::unit::nanos;
 use super::net::Item;
 use super::{Due, World};
 use crate::Time;
+use crate::observe::Step;
 
 impl World {
     /// The node says how long it bears that the other machine takes nothing.
@@ -37,6 +38,7 @@ impl World {
 
     /// Keeps an item that no attempt will bring through.
     pub(super) fn hold_until_given_up(&mut self, end: usize, item: Item) {
+        self.show_step(&item, Step::Held);
         self.queue_bytes += item.bytes();
         let (now, patience) = (self.now(), self.patience(end));
         let e = &mut self.net.ends[end];
@@ -47,6 +49,7 @@ impl World {
 
     /// Keeps an item that did not get through, or that comes behind one.
     pub(super) fn hold(&mut self, end: usize, item: Item) {
+        self.show_step(&item, Step::Held);
         let now = self.now();
         self.queue_bytes += item.bytes();
         let (from, to) = (self.net.ends[end].host, self.net.ends[end].peer_host);

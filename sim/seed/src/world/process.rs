@@ -309,6 +309,7 @@ impl World {
             }
         }
         self.free_slots_of(host);
+        self.drop_requests_of(host);
         self.close_connections_of(host, orderly);
         let machine = &mut self.hosts[host];
         machine.live = false;

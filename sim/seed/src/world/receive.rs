@@ -11,6 +11,7 @@ use host::arm::{Done, Ticket};
 
 use super::net::Item;
 use super::{Waits, World};
+use crate::observe::Step;
 
 /// Bytes of a frame's head that the digest sees; what they name (indices, lengths, sums) covers the rest.
 const HEAD_BYTES: usize = 96;
@@ -24,12 +25,19 @@ impl World {
         self.frame_bytes += bytes;
         self.digest.add(|b| {
             Facts::new(b).num(now).num(end as u64).num(bytes);
-            if let Item::Frame(class, frame) = &item {
+            if let Item::Frame(class, frame, _) = &item {
                 b.extend_from_slice(class.0.as_bytes());
                 let head = frame.parts().next();
                 b.extend(head.iter().flat_map(|h| h.iter().take(HEAD_BYTES)));
             }
         });
+        self.show_step(&item, Step::Arrived);
+        let e = &self.net.ends[end];
+        if e.dead || e.reader_gone || e.broken.is_some() {
+            self.show_step(&item, Step::Lost("its connection had ended at the other side"));
+        } else if let Item::Frame(_, _, frame) = item {
+            self.show_unread(end, frame);
+        }
         let e = &mut self.net.ends[end];
         if e.dead || (e.reader_gone && e.writer_gone) {
             return self.send_reset(end);
@@ -51,7 +59,7 @@ impl World {
                     self.complete(ticket, Ok(Done::Frame(None)));
                 }
             }
-            Item::Frame(_, frame) => {
+            Item::Frame(_, frame, _) => {
                 if e.echo.is_some() {
                     self.answered(end);
                 }

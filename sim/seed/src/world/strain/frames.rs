@@ -13,6 +13,7 @@ use host::{Chunks, Class, Rng};
 
 use crate::Time;
 use crate::draw::mix;
+use crate::observe::Step;
 use crate::world::World;
 use crate::world::net::Item;
 
@@ -153,7 +154,8 @@ impl World {
                 What::Damage { share, caught } => {
                     if let Some(mut rng) = self.hits(trick, share, "frames_corrupted", (who, n)) {
                         if rng.chance(caught.0) {
-                            return;
+                            return self
+                                .show_step(&item, Step::Lost("a checksum of the link failed"));
                         }
                         self.damage(end, &mut item, &mut rng);
                     }
@@ -161,15 +163,16 @@ impl World {
                 What::Drop { .. } => {}
             }
         }
-        if let (Some(later), Item::Frame(class, frame)) = (again, &item) {
-            self.datagram_arrives(end, at + later, Item::Frame(*class, frame.clone()));
+        if let (Some(later), Item::Frame(class, frame, _)) = (again, &item) {
+            let copy = self.numbered(end, *class, frame.clone());
+            self.datagram_arrives(end, at + later, copy);
         }
         self.datagram_arrives(end, at, item);
     }
 
     /// A byte of the frame arrives as another.
     fn damage(&mut self, end: usize, item: &mut Item, rng: &mut Rng) {
-        let Item::Frame(_, frame) = item else { return };
+        let Item::Frame(_, frame, _) = item else { return };
         if frame.is_empty() {
             return;
         }
@@ -177,6 +180,7 @@ impl World {
         let at = rng.below(bytes.len() as u64);
         bytes[at as usize] ^= 1 + rng.below(255) as u8;
         *frame = Chunks::from(bytes);
+        self.show_step(item, Step::Damaged);
         self.note("damaged", end as u64, at);
     }
 }
