@@ -246,6 +246,9 @@ pub struct Run {
     /// Write the run as a page to look at: one file that needs no network.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
+    /// Write the run as a trace for Perfetto: hosts, threads, and a flow for each message.
+    #[arg(long, value_name = "FILE")]
+    pub perfetto: Option<PathBuf>,
     /// If it fails: from which instant on it was bound to, as `cause` finds it.
     #[arg(long, conflicts_with = "format")]
     pub why: bool,
@@ -314,6 +317,9 @@ pub struct Sweep {
     /// Renew kept plans that still fail as they did: write into faults/plans what surrounds them now.
     #[arg(long)]
     pub keep: bool,
+    /// Write what failed as a page to look at: one file that needs no network.
+    #[arg(long, value_name = "FILE.html")]
+    pub report: Option<PathBuf>,
     #[command(flatten)]
     pub changes: Changes,
     /// For people or machines.

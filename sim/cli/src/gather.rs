@@ -21,7 +21,7 @@ use crate::fleet::{Fleet, News, locked};
 use crate::interrupt::Interrupt;
 use crate::ledger::{self, contents};
 use crate::process::Launch;
-use crate::progress::Progress;
+use crate::progress::{Progress, meanwhile};
 use crate::session::{Failure, Session};
 use crate::sweep::{self, SeedTasks, Spent};
 use crate::tally::Tally;
@@ -134,7 +134,7 @@ pub fn gather(
     let seeds = |o: &Order| o.seeds.end - o.seeds.start;
     let (total, most) = (orders.iter().map(seeds).sum(), orders.iter().map(seeds).max());
     let workers = usize::try_from(most.unwrap_or_default()).unwrap_or(jobs).clamp(1, jobs.max(1));
-    let progress = Progress::of(name, total, "runs");
+    let progress = Progress::runs(name, total);
     let told = Mutex::new(Told { progress, done: 0, failed: 0 });
     let (stop, queue) = (interrupt.stop(), Mutex::new(ready.into_iter().enumerate()));
     let lane = || {
@@ -145,10 +145,14 @@ pub fn gather(
         }
         all
     };
-    let mut all: Vec<(usize, Result<Runs, Failure>)> = std::thread::scope(|scope| {
-        let lanes: Vec<_> = (0..(jobs / workers).max(1)).map(|_| scope.spawn(lane)).collect();
-        lanes.into_iter().flat_map(|lane| lane.join().expect("a lane ends")).collect()
-    });
+    let work = || {
+        std::thread::scope(|scope| {
+            let lanes: Vec<_> = (0..(jobs / workers).max(1)).map(|_| scope.spawn(lane)).collect();
+            lanes.into_iter().flat_map(|lane| lane.join().expect("a lane ends")).collect()
+        })
+    };
+    // One run may take minutes, so the line does not wait for the next to end.
+    let mut all: Vec<(usize, Result<Runs, Failure>)> = meanwhile(|| locked(&told).tell(), work);
     locked(&told).progress.clear();
     all.sort_by_key(|(place, _)| *place);
     let all: Vec<Runs> = all.into_iter().map(|(_, runs)| runs).collect::<Result<_, _>>()?;
@@ -168,7 +172,7 @@ impl Ready<'_> {
         fleet.run(&tasks, &mut |news| match news {
             News::Result((seed, line)) => {
                 runs.lines.insert(seed, line);
-                locked(told).tick();
+                locked(told).done += 1;
             }
             News::Note(note) => {
                 locked(told).progress.clear();
@@ -187,9 +191,7 @@ impl Ready<'_> {
 }
 
 impl Told {
-    /// One more run is done.
-    fn tick(&mut self) {
-        self.done += 1;
+    fn tell(&mut self) {
         self.progress.tick(self.done, self.failed);
     }
 }

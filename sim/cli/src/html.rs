@@ -8,7 +8,9 @@
 mod markup;
 mod run;
 mod sheet;
+mod sweep;
 
 pub use markup::{Html, command, number, preformatted, table, text};
 pub use run::page as run;
-pub use sheet::{Sheet, Tone};
+pub use sheet::{Sheet, Tone, embedded};
+pub use sweep::SweepPage;

@@ -68,7 +68,7 @@ fn phrase(why: &str) -> &'static str {
 }
 
 /// When everything was healed, as far as the trace tells.
-fn healed(outcome: &Outcome) -> Option<Time> {
+pub fn healed(outcome: &Outcome) -> Option<Time> {
     let heal = outcome.trace.iter().find(|l| l.source == "phase" && l.word == "heal");
     heal.map(|line| line.at)
 }

@@ -44,6 +44,7 @@ mod plants;
 mod probe;
 mod process;
 mod progress;
+mod record;
 mod report;
 mod reproduce;
 mod run;

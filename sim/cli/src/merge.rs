@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 
 use crate::again::judged;
 use crate::args::{Arguments, Command, Format, Sweep, seeds, share};
+use crate::html::SweepPage;
 use crate::ledger::{Foreign, Ledger, Lines, alike, envelope, look};
 use crate::other_build::{self, OtherBuild};
 use crate::seeds::Seeds;
@@ -45,6 +46,9 @@ pub struct Merge {
     /// Share of seeds whose verdict may be `unknown` without failing the sweep.
     #[arg(long, value_name = "SHARE", value_parser = share, default_value = "1%")]
     pub unknown_max: Ratio,
+    /// Write what failed as a page to look at: one file that needs no network.
+    #[arg(long, value_name = "FILE.html")]
+    pub report: Option<PathBuf>,
     /// For people or machines.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
@@ -65,6 +69,8 @@ pub fn merge(session: &Session, args: &Merge) -> Result<i32, Failure> {
         let text = format!("{}: --out is one of the folders to merge", args.out.display());
         return Err(Failure::usage(text));
     }
+    let page = args.report.as_ref().map(|path| SweepPage::new(path, session.registry, 1));
+    let page = page.transpose()?;
     let union = union(args)?;
     let sweep = asked(&union.envelope)?;
     let scenario = session.scenario(&sweep.scenario, &sweep.changes.sets)?;
@@ -93,6 +99,17 @@ pub fn merge(session: &Session, args: &Merge) -> Result<i32, Failure> {
     let incomplete = (!notes.is_empty()).then_some(exit::VACUOUS);
     let code = worst(incomplete.into_iter().chain([tally.exit_code(&scenario)]));
     let seconds = begun.elapsed().as_secs_f64();
+    let summary = Summary {
+        asked: &sweep.scenario,
+        program: session.registry.program(),
+        scenario: &scenario,
+        changes: &sweep.changes,
+        seeds: union.seeds,
+        tally: &tally,
+        notes: &notes,
+        kept: String::new(),
+        code,
+    };
     match args.format {
         Format::Json => {
             notes.iter().for_each(|note| err(&format!("{note}\n")));
@@ -100,19 +117,9 @@ pub fn merge(session: &Session, args: &Merge) -> Result<i32, Failure> {
             other_build::tell(&mut summary, other.as_ref());
             out(&format!("{summary}\n"));
         }
-        Format::Human => out(&Summary {
-            asked: &sweep.scenario,
-            program: session.registry.program(),
-            scenario: &scenario,
-            changes: &sweep.changes,
-            seeds: union.seeds,
-            tally: &tally,
-            notes: &notes,
-            kept: String::new(),
-            code,
-        }
-        .render(seconds, &ledger.path)),
+        Format::Human => out(&summary.render(seconds, &ledger.path)),
     }
+    page.map(|mut page| page.add(&summary)).transpose()?;
     Ok(code)
 }
 

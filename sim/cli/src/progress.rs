@@ -1,11 +1,33 @@
-//! How far a sweep or a tour is, on stderr: on a terminal one line that is rewritten in place, elsewhere a
+//! How far a sweep, tour or run is, on stderr: on a terminal one line that is rewritten in place, elsewhere a
 //! plain line every few seconds, so that a CI log neither fills nor falls silent. Results go to stdout and
 //! never mix with it; what remains is estimated from the pace so far.
 
 use std::io::{self, IsTerminal};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use crate::terminal::{err, grouped};
+use crate::terminal::{err, grouped, seconds};
+
+/// Work that is over sooner is not worth a line.
+const QUIET: Duration = Duration::from_secs(1);
+/// How often longer work is looked at.
+const BEAT: Duration = Duration::from_millis(200);
+
+/// Does some work; if it takes long, another thread calls `tell` again and again until it is done.
+pub fn meanwhile<T>(mut tell: impl FnMut() + Send, work: impl FnOnce() -> T) -> T {
+    std::thread::scope(|scope| {
+        let (_working, over) = channel::<()>();
+        // Without a thread to spare the work is done in silence.
+        let _ = std::thread::Builder::new().spawn_scoped(scope, move || {
+            let mut wait = QUIET;
+            while over.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
+                tell();
+                wait = BEAT;
+            }
+        });
+        work()
+    })
+}
 
 /// A line of progress.
 pub struct Progress {
@@ -56,12 +78,20 @@ impl Progress {
 
     /// So many seeds are done, and so many of them failed.
     pub fn tick(&mut self, done: u64, failed: u64) {
+        self.draw(|p| line(&p.name, done, (p.total, p.noun), failed, p.begun.elapsed()));
+    }
+
+    /// A run has reached this virtual time; the total is the time at which its load ends at the latest.
+    pub fn reached(&mut self, at_ns: u64) {
+        self.draw(|p| line_of_run(&p.name, at_ns, p.total, p.begun.elapsed()));
+    }
+
+    fn draw(&mut self, line: impl FnOnce(&Progress) -> String) {
         if self.last.elapsed() < self.pause {
             return;
         }
         self.last = Instant::now();
-        let of = (self.total, self.noun);
-        let line = line(&self.name, done, of, failed, self.begun.elapsed());
+        let line = line(self);
         if self.terminal {
             err(&format!("\r\x1b[2K{line}"));
             self.drawn = true;
@@ -90,9 +120,33 @@ fn line(name: &str, done: u64, (total, noun): (u64, &str), failed: u64, spent: D
     )
 }
 
+fn line_of_run(name: &str, at_ns: u64, end_ns: u64, spent: Duration) -> String {
+    let (at, spent_s) = (seconds(at_ns), spent.as_secs());
+    if at_ns >= end_ns {
+        return format!("{name}  {at} virtual, settling and judging  {spent_s} s so far");
+    }
+    format!("{name}  {at} virtual, load until {} at most  {spent_s} s so far", seconds(end_ns))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_run_says_where_it_is() {
+        let at = |ns| line_of_run("swarm", ns, 9_000_000_000, Duration::from_secs(7));
+        assert_eq!(
+            at(1_500_000_000),
+            "swarm  1.500 s virtual, load until 9.000 s at most  7 s so far"
+        );
+        assert_eq!(at(9_500_000_000), "swarm  9.500 s virtual, settling and judging  7 s so far");
+    }
+
+    #[test]
+    fn long_work_is_told_of_again_and_again() {
+        let (tell, told) = channel();
+        assert_eq!(meanwhile(move || tell.send(()).unwrap(), || told.iter().take(2).count()), 2);
+    }
 
     #[test]
     fn a_line_says_how_far_and_how_long() {

@@ -161,7 +161,7 @@ impl<'a> Page<'a> {
 
     /// What a verdict without a failure rests on: how many claims held, under how many faults that had an
     /// effect. Then, whatever the verdict, what was excused.
-    fn ground(&self) -> String {
+    pub fn ground(&self) -> String {
         let o = self.outcome;
         let excused = o.excused.iter().map(|excuse| {
             let text = format!("{}: {}", excuse.check, excuse.text);
@@ -192,7 +192,7 @@ impl<'a> Page<'a> {
     }
 
     /// The violation that decides: the first that is not a symptom.
-    fn deciding(&self) -> Option<&Violation> {
+    pub fn deciding(&self) -> Option<&Violation> {
         self.outcome.class?;
         let expected = |check: &str| {
             let symptoms = self.scenario.shows.iter().flat_map(|s| &s.symptoms);
@@ -280,7 +280,8 @@ impl<'a> Page<'a> {
         (!trace.is_empty()).then(|| story::render(trace, &self.choice(most), self.paint))
     }
 
-    fn choice(&self, most: usize) -> story::Choice {
+    /// Which lines of the trace those are.
+    pub fn choice(&self, most: usize) -> story::Choice {
         let trace = &self.outcome.trace;
         match self.deciding() {
             Some(violation) => story::before(trace, violation, most),

@@ -7,23 +7,29 @@
 //! the same shape or is null. Faults that fired can be kept as a plan file that replays them exactly.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
+use host::unit::nanos;
 use kernel::history::Trace;
+use kernel::observe::{Audience, Observer};
 use kernel::outcome::{Outcome, Verdict};
 use kernel::plan::Plan;
 use kernel::registry::Registry;
-use kernel::run::Options;
+use kernel::run::{Options, run_before};
 use kernel::scenario::Scenario;
 
 use crate::args::{Format, Run, TraceLevel};
 use crate::cause;
 use crate::diff;
+use crate::fleet::locked;
 use crate::html;
 use crate::interrupt::Interrupt;
 use crate::log;
+use crate::progress::{Progress, meanwhile};
+use crate::record::{Film, Perfetto, Recorder};
 use crate::report::Page;
-use crate::session::{Failure, Session, known, write_whole};
+use crate::session::{Failure, Session, known, writable, write_whole};
 use crate::story;
 use crate::terminal::{Paint, err, out};
 
@@ -38,13 +44,12 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
     if let Some(filter) = &args.log {
         log::start(filter)?;
     }
-    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Failure::data)?;
+    let (outcome, film) = recorded(session, args, &scenario, &options)?;
     check_columns(session.registry, &scenario, &outcome)?;
     let plan = options.plan.clone();
     let branch = plan.as_ref().and_then(|plan| plan.branch);
     let base = Options { weave: args.changes.interleaving, plan, branch, ..Options::seed(seed) };
-    let cure = cure.map(|cure| kernel::run::run(&cure, session.registry, &base)).transpose();
-    let cure = cure.map_err(Failure::data)?;
+    let cure = cure.map(|cure| with_progress(session, &cure, &base, None)).transpose()?;
     if let Some(path) = &args.keep_plan {
         let plan = options.plan.clone().unwrap_or_default();
         let kept = kept(Plan { branch: options.branch, ..plan }, &outcome);
@@ -61,12 +66,17 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
         traced: matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full)),
         ..Page::new(session, &args.scenario, &scenario, &outcome)
     };
-    if let Some(path) = &args.report {
-        write_whole(path, &html::run(&Page { paint: Paint::Off, ..page.clone() }))?;
+    if let Some((path, film)) = args.report.as_ref().zip(film) {
+        write_whole(path, &html::run(&Page { paint: Paint::Off, ..page.clone() }, film))?;
         err(&format!("report written to {}\n", path.display()));
     }
     match args.format {
         Format::Json => out(&format!("{}\n", outcome.json(cure.as_ref()))),
+        // An observed run has a trace though none was asked for.
+        Format::Human if options.trace == Trace::Off => {
+            let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
+            out(&Page { outcome, ..page }.render());
+        }
         Format::Human => {
             let mut text = page.render();
             if page.traced {
@@ -81,12 +91,54 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
     Ok(outcome.exit_code())
 }
 
+/// Runs the seed, with a film if a page is wanted, and writes Perfetto's file if that is.
+fn recorded(
+    session: &Session,
+    args: &Run,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+) -> Result<(Outcome, Option<Film>), Failure> {
+    args.report.as_deref().map(writable).transpose()?;
+    let perfetto = args.perfetto.as_deref().map(Perfetto::create).transpose()?;
+    let Some(recorder) = Recorder::of(args.report.is_some().then(Film::default), perfetto) else {
+        return Ok((with_progress(session, scenario, options, None)?, None));
+    };
+    let recorder = Arc::new(Mutex::new(recorder));
+    let outcome = with_progress(session, scenario, options, Some(recorder.clone()))?;
+    let film = locked(&recorder).finish(&outcome)?;
+    if let Some(path) = &args.perfetto {
+        err(&format!("trace for Perfetto written to {}\n", path.display()));
+    }
+    Ok((outcome, film))
+}
+
+/// Runs a seed, and says how far it is if it takes long.
+fn with_progress(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+    observer: Option<Arc<Mutex<dyn Observer>>>,
+) -> Result<Outcome, Failure> {
+    let head = &scenario.head;
+    let planned_ns = options.plan.as_ref().and_then(|plan| plan.load).unwrap_or(u64::MAX);
+    let load_ns = nanos(head.duration).min(planned_ns);
+    let end_ns = load_ns.saturating_add(nanos(head.boot + head.recovery));
+    let mut progress = Progress::new(&format!("{}  seed {}", scenario.name, options.seed), end_ns);
+    let reached_ns = Arc::new(AtomicU64::new(0));
+    let audience = Audience { reached_ns: Some(reached_ns.clone()), observer };
+    let outcome = meanwhile(
+        || progress.reached(reached_ns.load(Ordering::Relaxed)),
+        || run_before(scenario, session.registry, options, audience),
+    );
+    progress.clear();
+    outcome.map_err(Failure::data)
+}
+
 /// How much of the run is written down for what was asked for.
 fn level(args: &Run) -> Trace {
-    let wanted = args.log.is_some() || args.report.is_some();
     match (args.trace, args.format) {
         (Some(TraceLevel::Full), Format::Human) => Trace::Full,
-        (Some(TraceLevel::Off), _) | (_, Format::Json) if !wanted => Trace::Off,
+        (Some(TraceLevel::Off), _) | (_, Format::Json) if args.log.is_none() => Trace::Off,
         _ => Trace::Short,
     }
 }

@@ -224,6 +224,17 @@ pub fn write_whole(path: &Path, text: &str) -> Result<(), Failure> {
     })
 }
 
+/// Refuses a place where no file can be written, before the work is done that is to fill it.
+pub fn writable(path: &Path) -> Result<(), Failure> {
+    let tried = match fs::File::create_new(path) {
+        Ok(_) => fs::remove_file(path),
+        Err(_) if path.is_dir() => Err(std::io::ErrorKind::IsADirectory.into()),
+        Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => Ok(()),
+        Err(e) => Err(e),
+    };
+    tried.map_err(|e| Failure::io(path, &e))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,6 +8,7 @@ use kernel::outcome::{Verdict, exit};
 use kernel::scenario::Scenario;
 
 use crate::args::{Changes, quoted};
+use crate::html::Tone;
 use crate::idle::reasons_of;
 use crate::report::asked_for;
 use crate::seeds::Seeds;
@@ -42,15 +43,10 @@ impl Summary<'_> {
     /// The summary of a sweep that took so long and is kept there.
     pub fn render(&self, seconds: f64, kept: &Path) -> String {
         let paint = Paint::stdout();
-        let verdict = match self.code {
-            exit::OK if self.scenario.shows.is_some() => paint.good("SHOWN"),
-            exit::OK => paint.good("PASS"),
-            exit::NOT_SHOWN if self.tally.share_reached(self.scenario) == Some(false) => {
-                paint.bad("NOT SHOWN")
-            }
-            exit::LIMIT if self.tally.too_few(self.scenario) => paint.bad("OUT OF TIME"),
-            exit::INTERRUPTED => paint.warn("INTERRUPTED"),
-            _ => paint.bad("FAIL"),
+        let verdict = match self.judgement() {
+            (Tone::Good, word) => paint.good(word),
+            (Tone::Warn, word) => paint.warn(word),
+            (Tone::Bad, word) => paint.bad(word),
         };
         let (name, seeds) = (&self.scenario.name, &self.seeds);
         let (done, all) = (grouped(self.tally.seeds), grouped(seeds.count()));
@@ -65,6 +61,32 @@ impl Summary<'_> {
         )
     }
 
+    /// The sweep's verdict.
+    pub fn judgement(&self) -> (Tone, &'static str) {
+        match self.code {
+            exit::OK if self.scenario.shows.is_some() => (Tone::Good, "SHOWN"),
+            exit::OK => (Tone::Good, "PASS"),
+            exit::NOT_SHOWN if self.tally.share_reached(self.scenario) == Some(false) => {
+                (Tone::Bad, "NOT SHOWN")
+            }
+            exit::LIMIT if self.tally.too_few(self.scenario) => (Tone::Bad, "OUT OF TIME"),
+            exit::INTERRUPTED => (Tone::Warn, "INTERRUPTED"),
+            _ => (Tone::Bad, "FAIL"),
+        }
+    }
+
+    /// What to type to see a failure again.
+    pub fn again(&self, failed: &Failed) -> String {
+        self.command(if failed.what == Verdict::Flaky.word() { "verify" } else { "run" }, failed)
+    }
+
+    /// A command for the run that failed.
+    pub fn command(&self, verb: &str, failed: &Failed) -> String {
+        let (program, asked, seed) = (self.program, quoted(self.asked), failed.seed);
+        let branch = failed.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
+        format!("{program} {verb} {asked} --seed {seed}{}{branch}", self.changes.typed())
+    }
+
     /// All but the first and the last line: nothing in it depends on the wall clock.
     pub fn body(&self, paint: Paint) -> String {
         let notes: String = self.notes.iter().map(|note| format!("  {note}\n")).collect();
@@ -77,14 +99,8 @@ impl Summary<'_> {
     }
 
     fn failures(&self, paint: Paint) -> String {
-        let again = |f: &Failed| {
-            let (program, asked, seed) = (self.program, quoted(self.asked), f.seed);
-            let command = if f.what == Verdict::Flaky.word() { "verify" } else { "run" };
-            let branch = f.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
-            format!("{program} {command} {asked} --seed {seed}{}{branch}", self.changes.typed())
-        };
         let failures = &self.tally.failures;
-        let rows = failures.iter().map(|f| row([&f.what, &f.check, &again(f)])).collect();
+        let rows = failures.iter().map(|f| row([&f.what, &f.check, &self.again(f)])).collect();
         let lines = if failures.is_empty() { String::new() } else { table(rows, 0, None) };
         let head = paint.bad("FAIL");
         let mut text = String::new();

@@ -36,6 +36,7 @@ use serde_json::{Value, json};
 
 use crate::args::{Format, Sweep, quoted};
 use crate::fleet::{Fleet, News, locked as lock};
+use crate::html::SweepPage;
 use crate::interrupt::Interrupt;
 use crate::kept::{self, Replayed};
 use crate::lanes::jobs;
@@ -64,6 +65,7 @@ struct Order<'a> {
     seeds: Seeds,
     /// The first of all that are swept.
     first: bool,
+    page: Option<Arc<Mutex<SweepPage>>>,
 }
 
 /// A sweep as it goes: shared with the interrupt, which may have to speak for it.
@@ -86,6 +88,7 @@ struct Board {
     progress: Progress,
     begun: Instant,
     trouble: Option<Failure>,
+    page: Option<Arc<Mutex<SweepPage>>>,
 }
 
 /// Sweeps one scenario, or all of them one after the other.
@@ -94,6 +97,8 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
         ALL => session.library.scenario_names(),
         one => vec![one.to_string()],
     };
+    let page = args.report.as_ref().map(|path| SweepPage::new(path, session.registry, names.len()));
+    let page = page.transpose()?.map(|page| Arc::new(Mutex::new(page)));
     let mut orders = Vec::new();
     for asked in names {
         let scenario = session.scenario(&asked, &args.changes.sets)?;
@@ -101,8 +106,8 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
         let options = Options { explore: explored(args, &scenario, session)?, ..options };
         let range = args.seeds.clone().unwrap_or(0..scenario.ci.seeds);
         let seeds = Seeds { range, shard: args.shard.unwrap_or_default() };
-        let first = orders.is_empty();
-        orders.push(Order { session, args, asked, scenario, options, seeds, first });
+        let (first, page) = (orders.is_empty(), page.clone());
+        orders.push(Order { session, args, asked, scenario, options, seeds, first, page });
     }
     let interrupt = Interrupt::listen()?;
     let mut codes = Vec::new();
@@ -182,8 +187,7 @@ impl Order<'_> {
             return Err(board.give_up(failure));
         }
         let code = worst([board.tally.exit_code(&self.scenario), kept::code(&board.replayed)]);
-        board.finish(code);
-        Ok(code)
+        Ok(board.finish(code))
     }
 
     fn board(&self) -> Result<Board, Failure> {
@@ -238,6 +242,7 @@ impl Order<'_> {
             notes: Vec::new(),
             begun: Instant::now(),
             trouble: None,
+            page: self.page.clone(),
         })
     }
 
@@ -366,11 +371,23 @@ impl Board {
         Failure { text: format!("{}; {kept} of {all} seeds are kept", failure.text), ..failure }
     }
 
-    /// Prints the summary.
-    fn finish(&mut self, code: i32) {
+    /// Prints the summary and writes the page. Returns the exit code, with that of a page that failed.
+    fn finish(&mut self, code: i32) -> i32 {
         self.tell(u64::MAX);
         self.progress.clear();
         let seconds = self.begun.elapsed().as_secs_f64();
+        let summary = |paint| Summary {
+            kept: kept::told(&self.replayed, paint),
+            asked: &self.asked,
+            program: self.program,
+            scenario: &self.scenario,
+            changes: &self.args.changes,
+            seeds: self.seeds.clone(),
+            tally: &self.tally,
+            notes: &self.notes,
+            code,
+        };
+        let written = self.page.as_ref().map(|page| lock(page).add(&summary(Paint::Off)));
         out(&match self.args.format {
             Format::Json => {
                 let mut summary = self.tally.summary(&self.scenario, seconds, code);
@@ -378,18 +395,14 @@ impl Board {
                 other_build::tell(&mut summary, self.other.as_ref());
                 format!("{summary}\n")
             }
-            Format::Human => Summary {
-                kept: kept::told(&self.replayed, Paint::stdout()),
-                asked: &self.asked,
-                program: self.program,
-                scenario: &self.scenario,
-                changes: &self.args.changes,
-                seeds: self.seeds.clone(),
-                tally: &self.tally,
-                notes: &self.notes,
-                code,
-            }
-            .render(seconds, &self.ledger.path),
+            Format::Human => summary(Paint::stdout()).render(seconds, &self.ledger.path),
         });
+        match written {
+            Some(Err(failure)) => {
+                err(&format!("error: {}\n", failure.text));
+                worst([code, failure.code])
+            }
+            _ => code,
+        }
     }
 }

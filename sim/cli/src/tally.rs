@@ -26,9 +26,14 @@ use kernel::scenario::Scenario;
 use serde_json::{Map, Value, json};
 
 use crate::session::worst;
+use crate::terminal::clipped;
 
 /// Failing seeds that are remembered by name.
 const NAMED_MAX: usize = 50;
+
+/// Of each kind of failure so many seeds are remembered, with so much of what was found.
+const EXAMPLES_MAX: usize = 20;
+const EXAMPLE_CHARS_MAX: usize = 400;
 
 /// Seeds that did not show what they should, or were not decided, and are remembered by name.
 const UNSHOWN_MAX: usize = 5;
@@ -49,6 +54,23 @@ pub struct Failed {
     pub text: Option<String>,
     /// The branch of the seed that failed; `None` if the seed itself did.
     pub branch: Option<String>,
+}
+
+/// Seeds that failed in one class and by one check.
+#[derive(Clone, Debug, Default)]
+pub struct Alike {
+    /// How many.
+    pub seeds: u64,
+    /// The first of them.
+    pub examples: Vec<Example>,
+}
+
+/// One of them, when it failed, and what was found.
+#[derive(Clone, Debug)]
+pub struct Example {
+    pub failed: Failed,
+    pub at_ns: u64,
+    pub text: String,
 }
 
 /// What became of a `sometimes`.
@@ -93,6 +115,8 @@ pub struct Tally {
     pub vacuous: u64,
     /// The first of the seeds that failed.
     pub failures: Vec<Failed>,
+    /// All of them, by class and check.
+    pub alike: BTreeMap<(String, String), Alike>,
     /// Seeds that a check could not decide.
     pub unknown: u64,
     /// The first of them.
@@ -149,9 +173,7 @@ impl Tally {
         } else if code != exit::OK && verdict != Verdict::NotShown.word() {
             self.failed += 1;
             self.codes.insert(code);
-            if self.failures.len() < NAMED_MAX {
-                self.failures.push(failed(run, verdict, class));
-            }
+            self.remember(run, failed(run, verdict, class));
         }
         for idle in run["idle"].as_array().into_iter().flatten() {
             let reasons = self.idle.entry(text(&idle["kind"])).or_default();
@@ -179,6 +201,20 @@ impl Tally {
             let unit = text(&run["units"][name]);
             let known = self.measures.entry(name.clone()).or_insert((unit, Vec::new()));
             known.1.extend(value.as_f64());
+        }
+    }
+
+    fn remember(&mut self, run: &Value, failed: Failed) {
+        if self.failures.len() < NAMED_MAX {
+            self.failures.push(failed.clone());
+        }
+        let alike = self.alike.entry((failed.what.clone(), failed.check.clone())).or_default();
+        alike.seeds += 1;
+        if alike.examples.len() < EXAMPLES_MAX {
+            let first = &run["violations"][0];
+            let at_ns = first["at_ns"].as_u64().or(run["virtual_ns"].as_u64()).unwrap_or_default();
+            let text = clipped(&text(&first["text"]), EXAMPLE_CHARS_MAX);
+            alike.examples.push(Example { failed, at_ns, text });
         }
     }
 

@@ -98,6 +98,14 @@ impl Paint {
     }
 }
 
+/// The first so many characters of a text, and an ellipsis if it has more.
+pub fn clipped(text: &str, chars_max: usize) -> String {
+    match text.char_indices().nth(chars_max) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_string(),
+    }
+}
+
 /// `1234567` as `1 234 567`.
 pub fn grouped(n: u64) -> String {
     let digits = n.to_string();

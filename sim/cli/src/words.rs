@@ -96,7 +96,11 @@ const HEADINGS: &[Meaning] = &[
     ("smaller", "What to type to search for fewer faults that fail alike."),
     ("warning", "Polls took so much virtual time that times are inflated, or mean nothing."),
     ("in vain", "Faults that acted and changed nothing."),
+    ("as text", "On a page: what the command prints in a terminal."),
     // A sweep.
+    ("seed", "The number that decides all chance in a run."),
+    ("failed at", "The virtual time at which a seed's claim was violated."),
+    ("what broke", "What the violated claim found."),
     ("sometimes", "What should be seen now and then, and how often it was."),
     ("faults", "Kinds of faults, and what became of them."),
     ("drawn", "Faults that seeds drew."),

@@ -85,7 +85,7 @@ async function copy(text, button) {
 
 for (const code of document.querySelectorAll("code.command")) {
   const text = code.textContent;
-  const button = make("button", { click: () => copy(text, button) }, "Copy");
+  const button = make("button", { title: text, click: () => copy(text, button) }, "Copy");
   code.replaceChildren(make("span", {}, text), button);
 }
 

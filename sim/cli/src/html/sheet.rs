@@ -22,6 +22,12 @@ pub enum Tone {
     Bad,
 }
 
+/// Data as it stands in a page.
+pub fn embedded(value: &Value) -> String {
+    // Within strings, the only place where it can be, this is the same character.
+    value.to_string().replace('<', "\\u003c")
+}
+
 /// A page in the making.
 #[derive(Debug)]
 pub struct Sheet {
@@ -98,8 +104,7 @@ impl Sheet {
         let script = |js: &&str| format!("<script type=\"module\">\n{js}</script>\n");
         let scripts: String = std::iter::once(&SCRIPT).chain(&self.scripts).map(script).collect();
         let data = |(name, value): &(&str, Value)| {
-            // Within strings, the only place where it can be, this is the same character.
-            let json = value.to_string().replace('<', "\\u003c");
+            let json = embedded(value);
             format!("<script type=\"application/json\" id=\"{name}\">{json}</script>\n")
         };
         let data: String = self.data.iter().map(data).collect();

@@ -1,0 +1,124 @@
+// A run as the page knows it: things in the order of time, and what led to what. Each thing has a `kind`, a
+// `text`, and `at` and `until` in nanoseconds; most have a `host`. Nothing here draws. Found as `sheet.run`.
+const outline = window.sheet.data("run");
+const { hosts, nodes, words, reels } = window.sheet.data("film");
+
+const TIMER = -1;
+/** The weight of an event that a story may tell. */
+const STORY = 2;
+const CAUSES_MAX = 8;
+
+function message(thing, [frame, to, word, bytes, arrived, read, lost, trouble]) {
+  const later = (ns) => (ns < 0 ? null : thing.at + ns);
+  const fate = [words[trouble], lost ? "lost" : arrived < 0 && "never arrived"].filter(Boolean);
+  return {
+    frame, to, bytes, word: words[word], lost: words[lost], trouble: words[trouble],
+    arrived: later(arrived), read: later(read), until: later(arrived) ?? thing.at,
+    text: [`${words[word]} to ${hosts[to]}`, ...fate].join(", "),
+  };
+}
+
+function event(_, [source, word, text, weight]) {
+  const phase = words[source] === "phase" ? { kind: "phase", host: undefined } : {};
+  return { source: words[source], word: words[word], text, weight, ...phase };
+}
+
+function span(thing, [ns, name, end]) {
+  return { until: thing.at + ns, end: words[end], text: end ? `${name}: ${words[end]}` : name };
+}
+
+function read([kind, at, host, thread, cause, ...rest]) {
+  const thing = { kind: words[kind], at, until: at, host, thread: words[thread], cause };
+  return Object.assign(thing, ({ message, event }[thing.kind] ?? span)(thing, rest));
+}
+
+const things = Object.values(reels).flatMap((reel) => reel.rows.map(read));
+
+/** A line of the story is an event of the film, or takes the place of one that was left out. */
+const story = outline.story.map((line) => {
+  const host = line.source === "phase" ? undefined : hosts.indexOf(line.host);
+  const same = (t) => t.at === line.at && t.host === host && t.source && t.text === line.text && !t.told;
+  let thing = things.find(same);
+  if (!thing) things.push((thing = { ...line, kind: host === undefined ? "phase" : "event", host, until: line.at }));
+  return Object.assign(thing, { told: true, loud: line.loud, weight: STORY });
+});
+
+const faults = outline.faults.map((f) => ({ ...f, kind: "fault", text: `${f.word} ${f.hosts.join(",")}` }));
+const violations = outline.violations.map((v) => ({ ...v, kind: "violation", until: v.at, text: `${v.word} violated` }));
+const byTime = (a, b) => a.at - b.at;
+things.push(...faults, ...violations);
+things.sort(byTime);
+story.push(...violations);
+story.sort(byTime);
+
+const frames = new Map();
+things.forEach((thing, place) => {
+  thing.place = place;
+  if (thing.kind === "message") frames.set(thing.frame, thing);
+});
+
+/** The messages that led to a thing, the latest first, and how the chain begins. */
+function causes(thing) {
+  const chain = [];
+  let last = thing;
+  // A client asks again when it has its answer, which would lead back through all that it ever did.
+  const asks = () => chain.length > 0 && last.host >= nodes;
+  while (frames.has(last.cause) && chain.length < CAUSES_MAX && !asks()) chain.push((last = frames.get(last.cause)));
+  if (last.cause === TIMER) return { chain, origin: `a timer of ${hosts[last.host]}` };
+  return { chain, origin: last.cause > 0 && !frames.has(last.cause) ? "a message that is left out" : "" };
+}
+
+/** What a message set going; of an operation, what its client sent meanwhile. */
+function effects(thing) {
+  if (thing.kind === "message") return things.filter((t) => t.cause === thing.frame && t.kind !== "role");
+  if (thing.kind !== "operation") return [];
+  return things.filter((t) => t.kind === "message" && t.host === thing.host && t.at >= thing.at && t.at < thing.until);
+}
+
+/** The things that have all these words. */
+function search(typed) {
+  const wanted = typed.toLowerCase().split(/\s+/);
+  return things.filter((t) => {
+    t.words ??= [hosts[t.host], t.kind, t.source, t.word, t.text, t.about].join(" ").toLowerCase();
+    return wanted.every((word) => t.words.includes(word));
+  });
+}
+
+const grouped = (n) => String(n).replace(/\B(?=(\d{3})+$)/g, " ");
+const instant = (ns) => (Math.floor(ns / 1e3) / 1e6).toFixed(6).replace(/\d{3}$/, " $&");
+
+function duration(ns) {
+  const [size, unit] = [[1e9, "s"], [1e6, "ms"], [1e3, "µs"]].find(([size]) => ns >= size) ?? [1, "ns"];
+  return `${Number((ns / size).toPrecision(4))} ${unit}`;
+}
+
+/** What there is to say of a thing besides its text, a line each. */
+function facts(t) {
+  const lasts = t.kind !== "message" && t.until > t.at ? ` for ${duration(t.until - t.at)}` : "";
+  const lines = [`${t.source ?? t.kind} at ${instant(t.at)} s${lasts}${t.thread ? `, thread ${t.thread}` : ""}`];
+  if (t.kind === "message") {
+    const way = t.arrived === null ? "" : `, ${duration(t.arrived - t.at)} under way`;
+    const read = t.read === null ? "" : `, read ${duration(t.read - t.arrived)} later`;
+    lines.push(`${grouped(t.bytes)} bytes${way}${read}`);
+    if (t.read === null) lines.push(t.lost ? `lost: ${t.lost}` : "not read when the run ended");
+  }
+  return [...lines, t.about, t.claim && `The claim: ${t.claim}`].filter(Boolean);
+}
+
+const NOUNS = { detail: "messages and small events", operations: "operations", story: "notable events", roles: "roles" };
+
+/** What the page does not have, in a sentence; empty if it has all. */
+function leftOut() {
+  const of = (missing, kept, noun) => (missing ? [`${grouped(missing)} of ${grouped(missing + kept)} ${noun}`] : []);
+  const missing = (reel) => reel.gaps.reduce((sum, gap) => sum + gap[2], 0);
+  const parts = Object.entries(NOUNS).flatMap(([name, noun]) => of(missing(reels[name]), reels[name].rows.length, noun));
+  parts.push(...of(outline.faults_left_out, faults.length, "faults"));
+  if (!parts.length) return "";
+  return `Left out to stay below 2 MB (hatched): ${parts.join(", ")}. What is nearest to violations, faults `
+    + "and elections is kept. A trace written with --perfetto has everything.";
+}
+
+window.sheet.run = {
+  STORY, hosts, nodes, things, story, faults, violations, reels, end: Math.max(outline.end, 1e3),
+  causes, effects, search, facts, leftOut, grouped, instant, duration,
+};
