@@ -1,0 +1,21 @@
+// The usual rules, the sizes of the house, and no way for text to become markup.
+import js from "@eslint/js";
+import globals from "globals";
+
+const markup = ["innerHTML", "outerHTML", "insertAdjacentHTML"];
+
+export default [
+  js.configs.recommended,
+  { files: [".ci/**"], languageOptions: { globals: globals.node } },
+  {
+    languageOptions: { globals: globals.browser },
+    rules: {
+      eqeqeq: ["error", "smart"],
+      "prefer-const": "error",
+      "no-eval": "error",
+      "max-lines": ["error", 520],
+      "max-lines-per-function": ["error", 70],
+      "no-restricted-properties": ["error", ...markup.map((property) => ({ property }))],
+    },
+  },
+];

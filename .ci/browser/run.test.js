@@ -1,0 +1,124 @@
+// The page of a run, used as people use it.
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import { MARKUP, drawn, looks, report, scratch, visit } from "./harness.js";
+
+const failing = report("run", 1, "run swarm --seed 61 --plant vote_before_fsync");
+
+const chosen = (page) => page.textContent("#details strong");
+const pixels = (page) => drawn(page).then(() => page.$eval("#lanes", (canvas) => canvas.toDataURL()));
+
+async function press(page, keys) {
+  for (const key of keys.split(" ")) await page.keyboard.press(key);
+  await drawn(page);
+}
+
+/** What is shown, in seconds. */
+async function stretch(page) {
+  const [, length, unit, from] = /(\S+) (\S+) from (.+) s/.exec(await page.textContent("#stretch"));
+  return { from: Number(from.replace(" ", "")), length: length * { s: 1, ms: 1e-3, µs: 1e-6 }[unit] };
+}
+
+/** A point of the window at which the picture has a line of the story with this text. */
+const spot = (page, text) => page.evaluate((text) => {
+  const box = window.sheet.lanes.canvas.getBoundingClientRect();
+  const has = (x, y) => [window.sheet.lanes.thingAt(x, y)].some((thing) => thing?.told && thing.text === text);
+  for (let x = 0; x < box.width; x += 4) {
+    for (let y = 0; y < box.height; y += 4) if (has(x, y) && has(x + 2, y + 2)) return [box.x + x + 1, box.y + y + 1];
+  }
+}, text);
+
+looks(failing);
+
+visit("the votes that broke the claim are followed to their causes by keys", failing, async (page) => {
+  const second = "n5 votes n5, term 2";
+  assert.equal(await chosen(page), second);
+  assert.match(await page.textContent("#details"), /because ofa timer of n5/);
+  for (const [keys, want] of [["v", "one_vote_per_term violated"], ["k", second], ["Escape j j", "n5 votes n4, term 2"], ["c", "n4 vote to n5"]]) {
+    await press(page, keys);
+    assert.equal(await chosen(page), want, keys);
+  }
+  assert.match(await page.textContent("#details"), /led to.*votes n4.*vote to n4.*sync .*cut off/);
+  await press(page, "f");
+  await page.screenshot({ path: scratch("run-cause.png") });
+  await press(page, "e");
+  assert.equal(await chosen(page), "n5 vote to n4");
+  await press(page, "h");
+  assert.notEqual(await chosen(page), "n5 vote to n4");
+  await press(page, "l");
+  assert.equal(await chosen(page), "n5 vote to n4");
+  await press(page, "K K K K K K J");
+  assert.match(await chosen(page), /^n2 /);
+  await press(page, "?");
+  assert.match(await page.textContent("dialog[open]"), /the message that caused it/);
+});
+
+visit("keys, wheel and dragging move the picture, and the address brings it back", failing, async (page) => {
+  await press(page, "0");
+  const [all, before] = [await stretch(page), await pixels(page)];
+  await press(page, "+ + + -");
+  const near = await stretch(page);
+  assert.ok(Math.abs(all.length / near.length - 4) < 0.01);
+  assert.notEqual(await pixels(page), before);
+  await press(page, "ArrowLeft");
+  const earlier = await stretch(page);
+  assert.ok(earlier.from < near.from);
+  const drag = (on) => page.dragAndDrop(on, on, { sourcePosition: { x: 300, y: 20 }, targetPosition: { x: 400, y: 20 } });
+  await drag("#lanes");
+  assert.ok((await stretch(page)).from < earlier.from);
+  await page.mouse.wheel(0, -100);
+  await drawn(page);
+  assert.ok((await stretch(page)).length < near.length);
+  await drag("#strip");
+  const last = await stretch(page);
+  assert.ok(Math.abs(last.length / all.length - 0.11) < 0.02);
+  await page.waitForFunction((from) => Math.abs(parseInt(location.hash.slice(1)) / 1e9 - from) < 1e-5, last.from);
+  await page.reload();
+  assert.deepEqual(await stretch(page), last);
+});
+
+visit("story and picture lead to each other", failing, async (page) => {
+  await press(page, "f");
+  const [before, line] = [await stretch(page), page.locator("#list .row", { hasText: "candidate" }).first()];
+  await line.click();
+  assert.ok((await stretch(page)).from < before.from);
+  await press(page, "Escape");
+  assert.equal(await line.getAttribute("aria-current"), null);
+  const point = await spot(page, await line.locator("span").last().textContent());
+  await page.mouse.move(...point);
+  assert.match(await page.textContent("#tip:visible"), /candidate, term.*thread/);
+  await page.mouse.click(...point);
+  assert.equal(await line.getAttribute("aria-current"), "true");
+});
+
+visit("lost messages are found, and filter and scheme change the picture", failing, async (page) => {
+  await page.keyboard.type("/message LOST\n");
+  assert.match(await page.textContent("#listed"), /^[1-9][\d ]* found/);
+  assert.match(await page.textContent("#details"), /lost: /);
+  await press(page, "Escape 0");
+  assert.equal(await page.textContent("#listed"), "story");
+  for (const keys of ["m m", "d d"]) {
+    const before = await pixels(page);
+    await press(page, keys);
+    assert.notEqual(await pixels(page), before, keys);
+  }
+  await page.keyboard.type("/no such thing\n");
+  assert.equal(await page.textContent("#listed"), "0 found");
+});
+
+looks(report("long", 0, "run leader_crash"), async (page) => {
+  assert.match(await page.textContent("#left-out"), /Left out.* of [\d ]+ messages/);
+});
+looks(report("broker", 0, "run broker_crash_keeps_acked --no-cure"));
+looks(report("grid", 0, "run sim/tests/grid.toml --no-cure"));
+
+// A program that prints markup, under a title of markup.
+const [program, scenario] = [scratch("prints.py"), scratch("prints.toml")];
+const example = (name) => fs.readFileSync(`sim/examples/programs/${name}`, "utf8");
+fs.writeFileSync(program, example("files_synced.py").replace("\n", `\nprint("${MARKUP}", flush=True)\n`), { mode: 0o755 });
+fs.writeFileSync(scenario, example("files_synced_keep_writes.toml").replace("files_synced.py", "prints.py").replace("A service", MARKUP));
+
+looks(report("program", 0, "run", scenario, "--set", "duration=2s", "min_acks=1"), async (page) => {
+  await page.keyboard.type("/onerror\n");
+  for (const place of ["header", "#list", "#details"]) assert.ok((await page.textContent(place)).includes(MARKUP), place);
+});
