@@ -48,6 +48,7 @@ impl SimBackend {
     }
 }
 
+#[inline(always)]
 fn submit(w: &mut World, host: usize, op: Op) -> Ticket {
     let done = match op {
         Op::Open { path, mode } => w.open(host, &path, mode),
@@ -87,11 +88,12 @@ impl Arm for SimBackend {
 
     fn submit(&self, op: Op) -> Ticket {
         let Some(mut world) = self.world() else { return NEVER };
-        let request = world.observed.is_some().then(|| Request::of(&op));
-        let ticket = submit(&mut world, self.host, op);
-        if let Some(request) = request {
-            world.show_request(self.host, ticket, request);
+        if world.observed.is_none() {
+            return submit(&mut world, self.host, op);
         }
+        let request = Request::of(&op);
+        let ticket = submit(&mut world, self.host, op);
+        world.show_request(self.host, ticket, request);
         ticket
     }
 
@@ -114,7 +116,9 @@ impl Arm for SimBackend {
         if ticket == NEVER {
             return;
         }
-        world.show_answer(self.host, ticket, None);
+        if world.observed.is_some() {
+            world.show_answer(self.host, ticket, None);
+        }
         if let Some(Waits::Recv(end)) = world.free_slot(ticket) {
             world.forget_recv(end, ticket);
         }

@@ -29,7 +29,7 @@ pub trait Observer: Send {
 }
 
 /// What set a task going. It is handed on from a task to those of its host that it wakes or spawns, and lasts
-/// while a task waits for its disk, its core or a connection. Of several the last one counts.
+/// while a task waits for its disk, its core or a connection. A batch has the cause that woke its task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Cause {
     /// A boot, the end of a connection, the simulator itself.

@@ -2,7 +2,7 @@
 //! read, what each ticket was asked for, and the cause under which a task runs.
 //!
 //! Tasks of a node talk through channels of which the world knows nothing. So in an observed run each task
-//! is polled with a waker of ours ([`Tap`]), which notes the cause of whoever wakes it and passes the call on.
+//! is polled with a waker of ours ([`Tap`]), which notes the cause of whoever wakes it and wakes the task.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
@@ -14,6 +14,7 @@ use host::arm::{BoxFuture, Done, Op, Ticket};
 use host::{Chunks, Class};
 
 use super::{Item, World};
+use crate::Time;
 use crate::observe::{Actor, Busy, Cause, Observer, Seen, Step};
 
 const NEVER_READ: Step = Step::Lost("it arrived and was never read");
@@ -25,6 +26,13 @@ thread_local! {
 
 fn cause_on(host: usize) -> Option<Cause> {
     RUNNING.get().filter(|running| running.0 == host).map(|running| running.1)
+}
+
+/// Whoever is woken meanwhile is woken by a timer. An alarm looks at the clock and may leave its ticket.
+pub(super) fn by_timer(host: usize, wake: impl FnOnce()) {
+    let before = RUNNING.replace(Some((host, Cause::Timer)));
+    wake();
+    RUNNING.set(before);
 }
 
 fn locked<T: ?Sized>(of: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -47,6 +55,7 @@ impl Tap {
     }
 
     /// One poll of the task.
+    #[cold]
     pub(crate) fn poll(self: &Arc<Tap>, task: &mut BoxFuture, waker: &Waker) -> Poll<()> {
         locked(&self.waker).clone_from(waker);
         RUNNING.set(Some((self.host, *locked(&self.cause))));
@@ -107,6 +116,14 @@ pub(crate) struct Observed {
     requests: BTreeMap<(usize, Ticket), (Request, Cause)>,
 }
 
+impl Observed {
+    #[cold]
+    #[inline(never)]
+    fn tell(&self, at_ns: Time, seen: &Seen<'_>) {
+        locked(&self.observer).see(at_ns, seen);
+    }
+}
+
 impl World {
     pub(crate) fn admit_observer(&mut self, observer: Arc<Mutex<dyn Observer>>) {
         let names: Vec<&str> = self.hosts.iter().map(|host| host.name.as_str()).collect();
@@ -119,7 +136,7 @@ impl World {
     #[inline]
     pub(crate) fn show<'a>(&self, seen: impl FnOnce() -> Seen<'a>) {
         if let Some(observed) = &self.observed {
-            locked(&observed.observer).see(self.now(), &seen());
+            observed.tell(self.now(), &seen());
         }
     }
 
@@ -133,14 +150,22 @@ impl World {
     /// A frame that this end sends.
     #[inline]
     pub(super) fn numbered(&mut self, end: usize, class: Class, body: Chunks) -> Item {
-        let Some(observed) = &mut self.observed else { return Item::Frame(class, body, 0) };
-        observed.frames += 1;
-        let (frame, e) = (observed.frames, &self.net.ends[end]);
-        let (by, to) = (self.actor(e.host), e.peer_host);
-        self.show(|| Seen::Sent { by, frame, to, class: class.0, bytes: body.len() });
+        let frame =
+            if self.observed.is_some() { self.show_sent(end, class, body.len()) } else { 0 };
         Item::Frame(class, body, frame)
     }
 
+    #[cold]
+    fn show_sent(&mut self, end: usize, class: Class, bytes: u64) -> u64 {
+        let observed = self.observed.as_mut().expect("somebody looks on");
+        observed.frames += 1;
+        let (frame, e) = (observed.frames, &self.net.ends[end]);
+        let (by, to) = (self.actor(e.host), e.peer_host);
+        self.show(|| Seen::Sent { by, frame, to, class: class.0, bytes });
+        frame
+    }
+
+    #[inline]
     pub(super) fn show_step(&self, item: &Item, step: Step) {
         if let Item::Frame(_, _, frame) = *item {
             self.show(|| Seen::Frame { frame, step });
@@ -180,6 +205,7 @@ impl World {
         self.show_never_read(end, e.inbox.len());
     }
 
+    #[cold]
     pub(crate) fn show_request(&mut self, host: usize, ticket: Ticket, request: Request) {
         let by = self.actor(host);
         match request {
@@ -193,6 +219,7 @@ impl World {
     }
 
     /// The running task takes the answer to a request; without one it has given the request up.
+    #[cold]
     pub(crate) fn show_answer(
         &mut self,
         host: usize,
@@ -202,7 +229,7 @@ impl World {
         let Some(observed) = &mut self.observed else { return };
         let Some((request, before)) = observed.requests.remove(&(host, ticket)) else { return };
         let cause = match (request, answer) {
-            (Request::Sleep, _) => Cause::Timer,
+            (Request::Sleep, _) => return,
             (Request::Recv(end), Some(Ok(Done::Frame(Some(_))))) => {
                 let Some(frame) = observed.unread.get_mut(&end).and_then(VecDeque::pop_front)
                 else {

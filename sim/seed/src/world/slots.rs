@@ -10,6 +10,7 @@ use std::task::{Poll, Waker};
 use host::Mono;
 use host::arm::{Done, Ticket};
 
+use super::observed::by_timer;
 use super::{Due, World};
 
 /// What a slot waits for; named in the verdict `deadlock`.
@@ -167,6 +168,12 @@ impl World {
             return;
         }
         let outcome = self.later.remove(&ticket).unwrap_or(Done::Unit);
+        if self.observed.is_some()
+            && let Some(slot) = self.slot_of(ticket)
+            && matches!(slot.state, SlotState::Waiting(Waits::Sleep(_)))
+        {
+            return by_timer(slot.host, || self.complete(ticket, Ok(outcome)));
+        }
         self.complete(ticket, Ok(outcome));
     }
 
