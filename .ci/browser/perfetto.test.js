@@ -23,12 +23,14 @@ async function open(file) {
   }, sql);
 }
 
+const ERRORS = "select name, value from stats where severity != 'info' and value > 0";
+
 test("the trace processor finds hosts, threads and flows, and no error", async () => {
   const file = scratch("run.json");
   const run = JSON.parse(wavetank(1, "run swarm --seed 61 --plant vote_before_fsync --format json --perfetto", file));
   const [events, query] = [JSON.parse(fs.readFileSync(file, "utf8")), await open(file)];
   const count = (which) => [String(events.filter(which).length)];
-  assert.deepEqual(await query("select name, value from stats where severity != 'info' and value > 0"), []);
+  assert.deepEqual(await query(ERRORS), []);
   assert.deepEqual(await query("select name from process where name glob 'n*' order by 1"), ["n1", "n2", "n3", "n4", "n5"]);
   assert.deepEqual(await query("select count(*) from thread where name is not null and tid > 0"), count((e) => e.name === "thread_name"));
   assert.deepEqual(await query("select count(*) from slice where dur >= 0"), count((e) => "Xb".includes(e.ph)));
@@ -41,4 +43,12 @@ test("the trace processor finds hosts, threads and flows, and no error", async (
   assert.ok(flows[0] > run.measures.frames / 2);
   const [{ check, at_ns }] = run.violations;
   assert.deepEqual(await query(`select name from slice where category = 'violation' and abs(ts - ${at_ns}) <= 1`), [check]);
+});
+
+test("work on many threads is read without an error", async () => {
+  const file = scratch("grid.json");
+  wavetank(0, "run sim/tests/grid.toml --no-cure --perfetto", file);
+  const query = await open(file);
+  assert.deepEqual(await query(ERRORS), []);
+  assert.ok((await query("select distinct track_id from slice where category = 'work' and dur > 0")).length > 5);
 });

@@ -31,6 +31,7 @@ mod plants_raft;
 mod profiles;
 mod program;
 mod programs;
+mod recorded;
 mod regressions;
 mod released;
 mod replay;

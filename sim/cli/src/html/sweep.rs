@@ -60,6 +60,8 @@ impl SweepPage {
         let open = kinds.is_empty() && (summary.code != exit::OK || self.scenarios == 1);
         let handle = Html::element("summary", "", [text(const { head("as text") })]);
         content.push(if open { told } else { Html::element("details", "", [handle, told]) });
+        // A signal between two scenarios sums the first of them up once more.
+        self.parts.retain(|part| part.name != scenario.name);
         self.parts.push(Part {
             name: scenario.name.clone(),
             verdict: summary.judgement(),

@@ -5,8 +5,9 @@
 
 use kernel::Time;
 
-/// Items kept while the run goes; at twice as many, room is made.
-const ITEMS_MAX: usize = 30_000;
+/// Items kept while the run goes; at twice as many, room is made. Three pages full, for most of them are
+/// the newest, which turn out not to matter.
+const ITEMS_MAX: usize = 80_000;
 /// Marks of each sort: half of them the first, half the last. More would leave each too little.
 const MARKS_MAX: usize = 16;
 /// By sort of mark: so many times less is kept around it.

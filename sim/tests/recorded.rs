@@ -1,0 +1,162 @@
+//! `--report` and `--perfetto`: they change no run, and what they write is true. What a browser makes
+//! of it is tested by `.ci/pages`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Output;
+
+use serde_json::Value;
+
+use crate::program::{json, scratch, wavetank};
+
+const FAILING: &str = "swarm --seed 61 --plant vote_before_fsync";
+
+fn typed(line: &str) -> Output {
+    wavetank(&line.split_whitespace().collect::<Vec<_>>())
+}
+
+fn stdout(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// The file that a command writes which ends with a flag.
+fn written(name: &str, line: &str) -> String {
+    let file = scratch(&format!("recorded-{name}")).join("file");
+    let output = typed(&format!("{line} {}", file.display()));
+    fs::read_to_string(file).unwrap_or_else(|e| panic!("{e}: {output:?}"))
+}
+
+fn data(page: &str, name: &str) -> Value {
+    let rest = page.split_once(&format!("id=\"{name}\">")).unwrap().1;
+    serde_json::from_str(rest.split_once("</script>").unwrap().0).unwrap()
+}
+
+fn trace(name: &str, run: &str) -> Vec<Value> {
+    serde_json::from_str(&written(name, &format!("run {run} --no-cure --perfetto"))).unwrap()
+}
+
+#[test]
+fn a_recorded_run_is_the_same_run() {
+    let runs = [
+        FAILING,
+        "swarm --seed 61 --plant vote_before_fsync --trace off",
+        "swarm_broker --seed 2 --format json",
+        "sim/tests/grid.toml --format json",
+        "sim/tests/damaged_frames.toml --format json",
+        "sim/tests/late_copies.toml --format json",
+        // The page's story must not count towards the limit.
+        "leader_crash --set limits.memory=1MiB --format json",
+    ];
+    for run in runs {
+        let plain = stdout(&typed(&format!("run {run}")));
+        assert!(plain.contains("digest"), "{run}");
+        assert_eq!(stdout(&typed(&format!("run {run} --report /dev/null"))), plain);
+    }
+    assert_eq!(
+        json(&format!("run {FAILING} --perfetto /dev/null")),
+        json(&format!("run {FAILING}"))
+    );
+}
+
+#[test]
+fn a_message_ends_once_and_causes_only_what_its_reader_does_later() {
+    let (mut under_way, mut read, mut lost, mut caused) = (BTreeMap::new(), BTreeMap::new(), 0, 0);
+    for event in &trace("causes", FAILING) {
+        let args = &event["args"];
+        let message = format!("message {}", args["message"]);
+        if let Some(cause) = args["cause"].as_str().filter(|cause| cause.starts_with("message")) {
+            assert_eq!(read.get(cause), Some(&&event["pid"]), "{event}");
+            caused += 1;
+        }
+        match event["name"].as_str().unwrap().split_once(' ') {
+            Some(("send", class)) => assert_eq!(under_way.insert(message, class), None),
+            Some(("read", class)) => {
+                assert_eq!(under_way.remove(&message), Some(class));
+                read.insert(message, &event["pid"]);
+            }
+            Some(("lost", class)) => {
+                assert_eq!(under_way.remove(&message), Some(class));
+                lost += 1;
+            }
+            _ => {}
+        }
+    }
+    assert!(lost > 0 && caused > 100, "{lost} lost, {caused} caused");
+}
+
+#[test]
+fn heartbeats_come_from_timers_and_their_answers_from_heartbeats() {
+    let events = trace("heartbeats", FAILING);
+    let leader = &events.iter().find(|e| e["name"] == "leader, term 1").unwrap()["pid"];
+    let idle = |e: &&Value| e["name"] == "send heartbeat" && e["ts"].as_f64() < Some(1e6);
+    let beats: Vec<&Value> = events.iter().filter(idle).collect();
+    assert!(beats.len() > 50);
+    for beat in &beats {
+        let causes =
+            |b: &&Value| beat["args"]["cause"] == format!("message {}", b["args"]["message"]);
+        match beat["pid"] == *leader {
+            true => assert_eq!(beat["args"]["cause"], "timer"),
+            false => assert!(beats.iter().any(causes), "{beat}"),
+        }
+    }
+}
+
+#[test]
+fn a_long_run_stays_small_keeps_its_fault_and_counts_what_it_leaves_out() {
+    let page = written("long", "run leader_crash --report");
+    assert!((1_800_000..2_000_000).contains(&page.len()), "{}", page.len());
+    let (film, fault_ns) = (data(&page, "film"), data(&page, "run")["faults"][0]["at"].as_u64());
+    let gaps =
+        |reel: &Value| -> Vec<[u64; 3]> { serde_json::from_value(reel["gaps"].clone()).unwrap() };
+    let (fault_ns, detail) = (fault_ns.unwrap(), gaps(&film["reels"]["detail"]));
+    let far = |gap: &[u64; 3]| gap[1] + 100_000_000 < fault_ns || gap[0] > fault_ns + 100_000_000;
+    assert!(!detail.is_empty() && detail.iter().all(far), "{fault_ns}: {detail:?}");
+    assert!(gaps(&film["reels"]["roles"]).is_empty());
+    let rows = |reel: &Value| {
+        reel["rows"].as_array().unwrap().len()
+            + gaps(reel).iter().map(|gap| gap[2] as usize).sum::<usize>()
+    };
+    let is_row = |e: &&Value| {
+        (e["ph"] == "X" || e["ph"] == "b") && e["flow_in"] != true && e["cat"] != "plan"
+    };
+    let all = trace("long", "leader_crash").iter().filter(is_row).count();
+    assert_eq!(film["reels"].as_object().unwrap().values().map(rows).sum::<usize>(), all);
+}
+
+#[test]
+fn a_sweep_has_the_same_failures_on_its_page_when_resumed_or_merged() {
+    let dir = scratch("recorded-sweeps").display().to_string();
+    let sweep = |seeds: &str, out: &str| {
+        format!("sweep swarm --plant ack_before_fsync --seeds {seeds} --out {dir}/{out}")
+    };
+    let cards = |line: String| {
+        let page = written("sweep", &format!("{line} --report"));
+        page[page.find("<article>").unwrap()..page.rfind("</article>").unwrap()].to_string()
+    };
+    let whole = cards(sweep("0..30", "whole"));
+    let failed =
+        json(&sweep("0..30", "whole")).iter().filter(|run| run["verdict"] == "fail").count();
+    assert!(whole.contains(&format!("{failed} of 30 seeds")), "{whole}");
+    assert!(whole.contains(&format!("and {} more", failed - 20)), "{whole}");
+    typed(&sweep("0..9", "resumed"));
+    assert_eq!(cards(sweep("0..30", "resumed")), whole);
+    assert_eq!(cards(format!("merge {dir}/whole {dir}/resumed --out {dir}/merged")), whole);
+}
+
+#[test]
+fn a_file_that_cannot_be_written_is_an_error() {
+    let lines = [
+        "run leader_crash --report no/such/folder",
+        "run leader_crash --report sim",
+        "run leader_crash --perfetto no/such/folder",
+        "run cold_start_elects --perfetto /dev/full",
+        "sweep leader_crash --report no/such/folder",
+    ];
+    for line in lines {
+        let output = typed(line);
+        assert_eq!((output.status.code(), stdout(&output)), (Some(74), String::new()), "{line}");
+    }
+    let out = scratch("recorded-full").display().to_string();
+    let output = typed(&format!("sweep leader_crash --seeds 0..1 --out {out} --report /dev/full"));
+    assert!(output.status.code() == Some(74) && stdout(&output).contains("0 of 1 failed"));
+}
