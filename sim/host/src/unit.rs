@@ -61,6 +61,11 @@ impl Quantiles {
         Quantiles(Arc::new([(0, ns), (1_000_000, ns)]))
     }
 
+    /// Whether it is no time at all, ever.
+    pub fn is_zero(&self) -> bool {
+        self.0.last().is_none_or(|(_, ns)| *ns == 0)
+    }
+
     /// The value under a uniform draw of 64 bits, in nanoseconds.
     pub fn at(&self, draw: u64) -> u64 {
         let p = ((draw >> 32) * 1_000_000) >> 32;

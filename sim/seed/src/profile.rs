@@ -15,8 +15,9 @@ use crate::doc::{Item, Reader, Value};
 use crate::model::memory::{Collector, MemoryLaw};
 
 /// Constants that a profile may leave out, for every machine of the kind has them: those of its kernel, whose
-/// defaults are Linux's; and that a host is a machine.
-const OF_ITS_KIND: &[&str] = &["link_retransmit_dial", "link_retransmit_max", "processors"];
+/// defaults are Linux's; that a host is a machine; and that its threads and timers are on time.
+const OF_ITS_KIND: &[&str] =
+    &["link_retransmit_dial", "link_retransmit_max", "processors", "thread_wake", "timer_lateness"];
 
 // All other defaults are the least allowed values and are never in force: a profile that leaves a
 // constant out is refused.
@@ -47,6 +48,8 @@ host::settings! {
         processors: Devices = "own";
         /// How long a runnable thread keeps a core while others wait.
         quantum: Duration = "10us", "10us..1s";
+        /// How long a thread that sleeps takes to begin what another one hands to it.
+        thread_wake: Quantiles = "p0 0ns, p100 0ns";
         /// Sustained sequential write speed of the device.
         disk_write_bandwidth: Rate = "1kB/s", "1kB/s..1TB/s";
         /// Sequential read speed of the device.
@@ -75,6 +78,8 @@ host::settings! {
         clock_drift_ppm: u64 = "0", "0..100000";
         /// Offset of each host's wall clock from true time, at most.
         clock_offset: Duration = "0ns", "0ns..1h";
+        /// How long after its time a timer wakes who waits for it.
+        timer_lateness: Quantiles = "p0 0ns, p100 0ns";
         /// Who frees what a process drops: the program itself, or a collector.
         memory_collector: Collector = "none";
         /// What a process may hold before the system ends it.
@@ -121,9 +126,14 @@ impl Hardware {
         }
     }
 
-    /// Links and disks take their median every time.
+    /// Links, disks, threads and timers take their median every time.
     pub fn calm(&mut self) {
-        for spread in [&mut self.link_latency, &mut self.disk_sync] {
+        for spread in [
+            &mut self.link_latency,
+            &mut self.disk_sync,
+            &mut self.thread_wake,
+            &mut self.timer_lateness,
+        ] {
             *spread = Quantiles::constant(Duration::from_nanos(spread.at_ppm(500_000)));
         }
     }

@@ -8,6 +8,7 @@ mod plans;
 mod resets;
 mod strain;
 mod threads;
+mod timers;
 mod verdicts;
 mod volumes;
 

@@ -30,6 +30,7 @@ mod storage;
 mod strain;
 mod strikes;
 mod volumes;
+mod waking;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::Waker;
@@ -115,7 +116,7 @@ pub(crate) enum Due {
     FaultEnd { line: usize },
     /// A collection may be over.
     Collected { host: usize, boot: u32 },
-    /// A thread's core is no longer somebody else's.
+    /// A thread's core is no longer somebody else's, or it has woken.
     CoreBack { host: usize, boot: u32, thread: u32 },
     /// The next step of the run's phases may be due.
     Phase,

@@ -12,6 +12,7 @@ use host::Work;
 use host::arm::{BoxFuture, Done, Ticket};
 use std::sync::{Arc, Mutex};
 
+use super::waking::Sleep;
 use super::{Due, Waits, World};
 use crate::Time;
 use crate::event::KernelEvent;
@@ -26,6 +27,7 @@ pub(crate) struct HostThread {
     pub held: Option<(u64, u32)>,
     /// Tasks that were woken meanwhile.
     pub gated: Vec<u64>,
+    pub sleep: Sleep,
 }
 
 /// A task's future, which its wrapper and a crash compete for.
@@ -40,6 +42,8 @@ pub(crate) struct TaskState {
     pub cell: TaskCell,
     pub waker: Option<Waker>,
     pub gated: bool,
+    /// The machine has woken it, and not another task.
+    pub answered: bool,
     pub done: bool,
     pub joiners: Vec<Ticket>,
     /// The line of the plan that makes it panic when it is polled next.
@@ -74,7 +78,7 @@ impl World {
         if let Some(i) = threads.iter().position(|t| t.name == name) {
             return i as u32;
         }
-        threads.push(HostThread { name, held: None, gated: Vec::new() });
+        threads.push(HostThread { name, held: None, gated: Vec::new(), sleep: Sleep::default() });
         threads.len() as u32 - 1
     }
 
@@ -126,6 +130,9 @@ impl World {
             return Gate::Wait;
         }
         if !host.strain.steals.is_empty() && self.is_stolen(id) {
+            return Gate::Wait;
+        }
+        if !self.profile.hardware.thread_wake.is_zero() && self.is_asleep(id) {
             return Gate::Wait;
         }
         self.polls += 1;

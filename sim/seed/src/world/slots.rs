@@ -120,6 +120,10 @@ impl World {
         if matches!(slot.state, SlotState::Waiting(_)) {
             slot.state = SlotState::Done(outcome);
             if let Some(waker) = slot.waker.take() {
+                let task = slot.task as usize;
+                if let Some(task) = self.tasks.get_mut(task) {
+                    task.answered = true;
+                }
                 waker.wake();
             }
         }

@@ -30,6 +30,8 @@ pub(crate) struct ClockStrain {
     /// How late its timers ring at most.
     late: Overlaps<u64>,
     timers: Weather,
+    /// How late they are without any fault.
+    lateness: Weather,
 }
 
 impl ClockStrain {
@@ -163,8 +165,19 @@ impl World {
         self.hosts[host].strain.clock.late.take(line);
     }
 
+    /// How late a timer that is set now will be by the profile. A machine that is on time draws nothing.
+    fn lateness_ns(&mut self, host: usize) -> u64 {
+        if self.profile.hardware.timer_lateness.is_zero() {
+            return 0;
+        }
+        let (now, who) = (self.now(), self.identity(host));
+        let draw = self.hosts[host].strain.clock.lateness.draw(&self.draws, "lateness", who, now);
+        self.profile.hardware.timer_lateness.at(draw)
+    }
+
     /// When a timer that is due at `at` rings.
     pub(crate) fn timer_late(&mut self, host: usize, at: Time) -> Time {
+        let at = at.saturating_add(self.lateness_ns(host));
         let Some(line) = self.hosts[host].strain.clock.late.latest() else { return at };
         let (now, who) = (self.now(), self.identity(host));
         let clock = &mut self.hosts[host].strain.clock;
