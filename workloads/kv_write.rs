@@ -43,6 +43,11 @@ host::settings! {
         key_space: u64 = "100", "1..1000000000";
         /// The pause after each operation.
         think: Span = "0ns", "0ns..1h";
+        /// Whether that pause counts from the request and not from its answer, so that a client keeps its
+        /// rate while answers take less than the pause. What it missed it does not make up for.
+        paced: bool = "off";
+        /// Whether a client finds the leader and opens its session beforehand, or in its first operation.
+        connects_first: bool = "off";
         /// Each client begins at a time drawn between zero and this.
         stagger: Duration = "20ms", "0ns..1h";
         /// How long an operation is tried.
@@ -134,15 +139,22 @@ impl Load for KvLoad {
         Box::pin(async move {
             let host = client.host.clone();
             let mut store = kv::dial(&client, self.params.manners());
+            if self.params.connects_first {
+                store.connect(self.params.within).await;
+            }
             kv::begin(&client, self.params.stagger).await;
             let ops = kv::ops(client.index, self.params.clients, self.params.count);
             for op in ops {
                 let put = self.draw(host.name(), op, &mut host.rng("load", op));
+                let asked = self.params.paced.then(|| host.clock().now());
                 // What a plan leaves out still takes its pause: the rest comes at about its time.
                 if !client.skips(op) {
                     self.put(&client, &mut store, &put).await;
                 }
-                host.clock().sleep(put.pause).await;
+                match asked {
+                    Some(asked) => host.clock().sleep_until(asked + put.pause).await,
+                    None => host.clock().sleep(put.pause).await,
+                }
             }
         })
     }

@@ -135,6 +135,13 @@ impl Client {
         self.id
     }
 
+    /// Finds the leader and opens a session, which the first command would have to wait for otherwise. False
+    /// if that came to nothing; the first command tries again.
+    pub async fn connect(&mut self, within: Duration) -> bool {
+        let patience = self.asker.patience(within);
+        self.next(patience).await.is_ok()
+    }
+
     /// Puts a value. `op` names the operation among this client's; the item keeps it.
     pub async fn put(&mut self, key: &[u8], op: u64, value: Bytes, within: Duration) -> Outcome {
         self.command(Act::Put, key, op, value, within).await

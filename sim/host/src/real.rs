@@ -95,7 +95,11 @@ impl Machine {
             tickets: Mutex::default(),
             claims: Mutex::default(),
             threads: Threads::new(described.name.clone(), stop.clone()),
-            files: described.data_dir.map(|root| Files::open(root, io.clone())).transpose()?,
+            hears: described.hears,
+            files: described
+                .data_dir
+                .map(|root| Files::open(root, described.sync_adds, io.clone()))
+                .transpose()?,
             sockets: Sockets::new(described.limits, described.bounds, io.clone()),
             name: described.name,
             told: Mutex::default(),
@@ -119,7 +123,14 @@ impl Machine {
             window: 4 << 20,
             connections: 1024,
         };
-        Builder { name: name.to_string(), data_dir: None, limits, bounds: Vec::new() }
+        Builder {
+            name: name.to_string(),
+            data_dir: None,
+            limits,
+            bounds: Vec::new(),
+            hears: None,
+            sync_adds: Duration::ZERO,
+        }
     }
 
     /// The machine as a node sees it.
@@ -227,6 +238,7 @@ struct RealBackend {
     sockets: Arc<Sockets>,
     /// The last line of the node's story, and when it was said.
     told: Mutex<Option<(String, Instant)>>,
+    hears: Option<fn(&dyn Event)>,
     stop: watch::Sender<bool>,
     io: Handle,
 }
@@ -404,6 +416,9 @@ impl Backend for RealBackend {
     }
 
     fn emit(&self, event: &dyn Event) {
+        if let Some(listener) = self.hears {
+            listener(event);
+        }
         let (host, source, word) = (&*self.name, event.source(), event.word());
         // The text is built only if somebody listens.
         match event.weight() {

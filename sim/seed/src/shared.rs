@@ -20,6 +20,11 @@ pub struct Shared {
 }
 
 impl Shared {
+    /// Of no run.
+    pub(crate) fn empty() -> Arc<Shared> {
+        Arc::new(Shared { world: Mutex::new(None), history: Mutex::new(None) })
+    }
+
     pub(crate) fn install(&self, world: World, history: History) {
         *self.world.lock().unwrap_or_else(PoisonError::into_inner) = Some(world);
         *self.history.lock().unwrap_or_else(PoisonError::into_inner) = Some(history);
@@ -84,7 +89,7 @@ pub struct Plugin {
 
 impl Simulator for Plugin {
     fn new(_: &GlobalRng, _: &TimeHandle, _: &madsim::Config) -> Plugin {
-        Plugin { shared: Arc::new(Shared { world: Mutex::new(None), history: Mutex::new(None) }) }
+        Plugin { shared: Shared::empty() }
     }
 
     fn create_node(&self, _: NodeId) {}

@@ -51,6 +51,13 @@ pub struct Client {
 }
 
 impl Client {
+    /// A client on a real machine, of the only workload there is. No plan leaves anything out and no fault
+    /// urges it; a load that waits for an [`event`](Client::event) of others cannot run there.
+    pub fn real(host: Host, members: Members, number: u64) -> Client {
+        let (mask, shared) = (Arc::default(), Shared::empty());
+        Client { host, number, index: number, members, mask, shared, at: 0 }
+    }
+
     /// Whether the plan leaves this operation out (an artifact that was shrunk).
     pub fn skips(&self, op: u64) -> bool {
         self.mask.skips(self.number, op)

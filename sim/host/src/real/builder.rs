@@ -1,5 +1,5 @@
 //! What a machine is before it starts: its name, its folder, and the bounds of its network, which are the
-//! operator's and not the node's.
+//! operator's and not the node's. Who measures a node may listen to its events, and give it a slower disk.
 //!
 //! Left out: bounds on files and memory, which the operating system has.
 
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::Machine;
-use crate::Addr;
+use crate::{Addr, Event};
 
 /// Bounds of one machine's network.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +46,8 @@ pub struct Builder {
     pub(super) data_dir: Option<PathBuf>,
     pub(super) limits: Limits,
     pub(super) bounds: Vec<(Addr, Bounds)>,
+    pub(super) hears: Option<fn(&dyn Event)>,
+    pub(super) sync_adds: Duration,
 }
 
 impl Builder {
@@ -86,6 +88,18 @@ impl Builder {
     /// is none, the newcomer is closed.
     pub fn max_connections(mut self, count: usize) -> Builder {
         self.limits.connections = count;
+        self
+    }
+
+    /// Each event that is recorded on the machine is shown to this function, on the thread that records it.
+    pub fn hears(mut self, listener: fn(&dyn Event)) -> Builder {
+        self.hears = Some(listener);
+        self
+    }
+
+    /// Each sync holds its thread so much longer than the device does.
+    pub fn slower_syncs(mut self, by: Duration) -> Builder {
+        self.sync_adds = by;
         self
     }
 

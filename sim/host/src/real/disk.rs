@@ -23,6 +23,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
@@ -76,6 +77,8 @@ struct Folder {
     state: Mutex<State>,
     /// Syncs that succeeded: of files, and of folders one by one.
     syncs: AtomicU64,
+    /// What each of them takes beyond the device's time.
+    sync_adds: Duration,
     over: AtomicBool,
     /// Holds the lock on the folder.
     lock: Mutex<Option<File>>,
@@ -89,7 +92,7 @@ pub(super) struct Files {
 
 impl Files {
     /// Takes the folder for this boot; fails if another process or boot has it.
-    pub(super) fn open(root: PathBuf, io: Handle) -> io::Result<Files> {
+    pub(super) fn open(root: PathBuf, sync_adds: Duration, io: Handle) -> io::Result<Files> {
         let at = |why: io::Error| {
             io::Error::new(why.kind(), format!("the folder {}: {why}", root.display()))
         };
@@ -110,6 +113,7 @@ impl Files {
             root,
             state: Mutex::new(state),
             syncs: AtomicU64::new(0),
+            sync_adds,
             over: AtomicBool::new(false),
             lock: Mutex::new(Some(lock)),
         };
@@ -208,7 +212,7 @@ impl Files {
         let job = move || {
             if !folder.over.load(Ordering::SeqCst) {
                 // Counted before it is answered: whoever was told finds it in the count.
-                let outcome = target.sync().inspect(|()| folder.count_sync());
+                let outcome = target.sync().inspect(|()| folder.synced());
                 let outcome = outcome.map_err(|why| at(&target.name, why));
                 let _ = answer.send(outcome.map(|()| Done::Unit));
             }
@@ -423,13 +427,14 @@ impl Folder {
                 locked(&self.state).unsynced_folders.extend(folders);
                 return Err(why);
             }
-            self.count_sync();
+            self.synced();
         }
         Ok(())
     }
 
     /// Bytes or names have become durable; a sync that failed is not counted.
-    fn count_sync(&self) {
+    fn synced(&self) {
+        std::thread::sleep(self.sync_adds);
         self.syncs.fetch_add(1, Ordering::Relaxed);
     }
 
