@@ -28,6 +28,7 @@ mod plants_judge;
 mod plants_members;
 mod plants_net;
 mod plants_raft;
+mod probe;
 mod profiles;
 mod program;
 mod programs;

@@ -39,6 +39,13 @@ pub fn wavetank<S: AsRef<str>>(arguments: &[S]) -> Output {
     command(root(), arguments).output().expect("the program was built with the tests")
 }
 
+/// Asserts that the program ends with this code, and says this.
+pub fn refused(arguments: &[&str], code: i32, why: &str) {
+    let output = wavetank(arguments);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(code) && said.contains(why), "{arguments:?}: {output:?}");
+}
+
 /// What a command that was typed in one line prints as JSON.
 pub fn json(line: &str) -> Vec<Value> {
     let arguments: Vec<&str> = line.split_whitespace().chain(["--format", "json"]).collect();

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::program::{command, golden, json_lines, root, scratch};
+use crate::program::{command, golden, json, json_lines, root, scratch};
 
 const STUDY: &str = "election_timeout_price";
 
@@ -245,4 +245,27 @@ fn lists_and_explanations_know_studies() {
     assert_eq!(told.lines().filter(|l| l.contains("ms..")).count(), 8, "{told}");
     let told = stdout(&command(root(), &["explain", STUDY]).output().unwrap());
     assert!(told.contains("   study") && told.contains("sets cluster.config.heartbeat"), "{told}");
+}
+
+#[test]
+fn any_key_of_any_scenario_is_varied_on_any_machine() {
+    let dir = scratch("study-typed").display().to_string();
+    json(&format!("probe --fsync 20ms..20ms --out {dir}/slow.toml"));
+    fs::write(format!("{dir}/mine.toml"), "title = \"Mine\"\nlike = \"leader_crash\"\n").unwrap();
+    let rest =
+        format!("--set count=40 clients=1 --measure write_p50 --seeds 0..1 --out {dir}/runs");
+    let p50 = |line: String| -> Vec<f64> {
+        let cells = json(&format!("study {line} {rest}"))[0]["cells"].as_array().unwrap().clone();
+        cells
+            .iter()
+            .map(|cell| (cell["measures"]["write_p50"]["mean"].as_f64().unwrap() / 10.0).floor())
+            .collect()
+    };
+    // In tens of ms: two round trips, a sync, and what is varied.
+    let asked = format!("--vary disk_operation=0ms,10ms --profile {dir}/slow.toml --rtt 15ms");
+    assert_eq!(p50(format!("{dir}/mine.toml {asked}")), [5.0, 6.0]);
+    let one = "--set heartbeat=25ms --vary election_timeout=200ms..400ms";
+    assert_eq!(p50(format!("{STUDY} --scenario {dir}/mine.toml {one} {asked}")), [5.0, 6.0]);
+    crate::program::refused(&["study", STUDY, "--vary", "hots=3,5"], 64, "hosts");
+    crate::program::refused(&["study", "leader_crash"], 64, "--vary");
 }

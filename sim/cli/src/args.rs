@@ -1,5 +1,4 @@
-//! What may be typed. Commands stand in help by what they are for, and a test holds that against the commands
-//! that exist.
+//! What may be typed.
 //!
 //! A seed is a decimal or `0x` number; seeds are a half-open range `A..B`. `--seed` defaults to the seed of
 //! the plan that is replayed, else to `MADSIM_TEST_SEED`, as in every program on madsim, and else to 0.
@@ -8,7 +7,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 pub use host::text::quoted;
 use host::unit::{Ratio, Size};
 use kernel::branch::Branch;
@@ -19,54 +18,6 @@ use crate::worker::Worker;
 
 use crate::plants::Plants;
 use crate::shrink::Shrink;
-
-/// Commands by what they are for; what each does, its own help says.
-const GROUPS: [(&str, &[&str]); 7] = [
-    ("First", &["tour"]),
-    ("Any program", &["storm", "check-program"]),
-    ("One seed", &["list", "explain", "show", "run", "verify", "diff", "state", "cause", "shrink"]),
-    ("Many seeds", &["sweep", "merge", "plants", "judge"]),
-    ("Your machines", &["probe"]),
-    ("Studies", &["study", "reproduce"]),
-    ("Upkeep", &["update-results", "calibrate", "completions", "man"]),
-];
-
-/// What the program does.
-pub const ABOUT: &str =
-    "Runs clusters of real node code in virtual time: one seed, one storm, the same every time.";
-
-/// How it ends.
-pub const CODES: &str = "\
-Exit codes: 0 pass or shown, 1 safety, 2 liveness, 3 node panic, 4 not deterministic, 5 not shown,
-6 unknown or vacuous, 7 livelock or deadlock, 8 memory, time or a dead worker, 64 usage, 65 bad input file,
-74 input/output, 130 interrupted. Among several failures the lowest non-zero code wins.
-";
-
-/// For who has the project's own scenarios.
-const EXAMPLES: &str = "\
-Examples:
-  cargo wavetank tour
-  cargo wavetank run snapshot_starves_heartbeat --seed 7
-  cargo wavetank sweep swarm --seeds 0..200
-
-";
-
-/// The short help of a program that is started like this. Another program's scenarios are its own, so
-/// the examples go.
-pub fn help(program: &str) -> String {
-    let command = Arguments::command();
-    let mut text = format!("{ABOUT}\n\nUsage: {program} [COMMAND] [OPTIONS]\n\n");
-    for (group, names) in GROUPS {
-        let line = |name: &&str| {
-            let about = command.find_subcommand(name).and_then(|c| c.get_about());
-            format!("  {name:<15} {}\n", about.expect("a command has a sentence"))
-        };
-        let lines: String = names.iter().map(line).collect();
-        text.push_str(&format!("{group}:\n{lines}\n"));
-    }
-    text.push_str(if program == "cargo wavetank" { EXAMPLES } else { "" });
-    text + &format!("`{program} help COMMAND` explains one of them.\n{CODES}")
-}
 
 /// Everything that was typed.
 #[derive(Debug, Parser)]
@@ -112,7 +63,7 @@ pub enum Command {
     Plants(Plants),
     /// Whether histories that were recorded elsewhere are linearizable.
     Judge(crate::judge::Judge),
-    /// Write a profile of your own machines.
+    /// Measure a disk, links to peers and timers, and write a profile of them.
     Probe(crate::probe::Args),
     /// Ask a scenario one question under many settings: a table, a recommendation, a map.
     Study(crate::study::Args),
@@ -449,8 +400,6 @@ impl Changes {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use proptest::prelude::*;
 
     use super::*;
@@ -466,24 +415,6 @@ mod tests {
         assert!(seeds("7").unwrap_err().contains("0..200"));
         assert!(seeds("0..-1").is_err());
         assert!(seed("18446744073709551616").is_err());
-    }
-
-    #[test]
-    fn help_names_exactly_the_commands_there_are() {
-        let command = Arguments::command();
-        let visible = command.get_subcommands().filter(|c| !c.is_hide_set());
-        let visible: BTreeSet<&str> = visible.map(|c| c.get_name()).collect();
-        let listed = GROUPS.iter().flat_map(|(_, names)| *names).copied();
-        assert_eq!(listed.collect::<BTreeSet<_>>(), visible);
-        command.debug_assert();
-    }
-
-    #[test]
-    fn help_begins_commands_as_the_program_is_started() {
-        assert!(help("cargo wavetank").contains("  cargo wavetank run snapshot_"));
-        let other = help("cargo run -p mine --");
-        assert!(other.contains("Usage: cargo run -p mine -- [COMMAND]"), "{other}");
-        assert!(!other.contains("cargo wavetank") && !other.contains("snapshot"), "{other}");
     }
 
     #[test]

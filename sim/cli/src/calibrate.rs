@@ -251,7 +251,7 @@ impl Place {
 }
 
 /// The day of SOURCE_DATE_EPOCH, else this one.
-fn today() -> Result<String, String> {
+pub fn today() -> Result<String, String> {
     let seconds = match std::env::var("SOURCE_DATE_EPOCH") {
         Ok(text) => text.parse().map_err(|_| {
             format!("SOURCE_DATE_EPOCH: `{text}` is not a number of seconds since 1970")

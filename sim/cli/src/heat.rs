@@ -52,9 +52,12 @@ pub struct Tile {
 pub struct Panel {
     /// What sets it apart; may be empty.
     pub title: String,
-    xs: Vec<String>,
-    ys: Vec<String>,
-    tiles: Vec<(usize, usize, Tile)>,
+    /// Names of its columns.
+    pub xs: Vec<String>,
+    /// Names of its rows.
+    pub ys: Vec<String>,
+    /// Column, row, and what is there.
+    pub tiles: Vec<(usize, usize, Tile)>,
 }
 
 /// A heat map.
@@ -219,6 +222,11 @@ impl Heat {
         let tiles = self.panels.iter().flat_map(|p| &p.tiles);
         let values: Vec<i64> = tiles.filter_map(|(_, _, t)| t.value).collect();
         Some((*values.iter().min()?, *values.iter().max()?))
+    }
+
+    /// Red, green and blue of a value.
+    pub fn colour(&self, value: i64) -> [i64; 3] {
+        colour(self.level(value))
     }
 
     /// Where a value lies between the least, 0, and the greatest, `FULL`.

@@ -5,11 +5,13 @@
 //! What a picture is drawn from goes into the page as JSON, and from there by `textContent`. Scripts and
 //! styles are files of their own beside this one, plain JavaScript and CSS, and are copied in as they are.
 
+mod chart;
 mod markup;
 mod run;
 mod sheet;
 mod sweep;
 
+pub use chart::{charted, heat, plane};
 pub use markup::{Html, command, number, preformatted, table, text};
 pub use run::page as run;
 pub use sheet::{Sheet, Tone, embedded};

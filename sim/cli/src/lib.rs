@@ -25,6 +25,7 @@ mod fit;
 mod fleet;
 mod gather;
 mod heat;
+mod help;
 mod html;
 mod hunt;
 mod idle;
@@ -33,6 +34,7 @@ mod interrupt;
 mod judge;
 mod kept;
 mod lanes;
+mod layout;
 mod ledger;
 mod list;
 mod log;
@@ -40,6 +42,7 @@ mod machine;
 mod man;
 mod merge;
 mod other_build;
+mod plane;
 mod plants;
 mod probe;
 mod process;
@@ -85,7 +88,7 @@ use crate::session::{Failure, Session};
 /// Runs the program with the words of this registry; the result is its exit code.
 pub fn main(registry: Registry) -> i32 {
     let program = registry.program();
-    let command = Arguments::command().bin_name(program).override_help(args::help(program));
+    let command = Arguments::command().bin_name(program).override_help(help::help(program));
     let parsed = command.try_get_matches().and_then(|m| Arguments::from_arg_matches(&m));
     let arguments = match parsed {
         Ok(arguments) => arguments,
@@ -122,7 +125,7 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Failure> {
         Command::Probe(args) => probe::probe(session, &args),
         Command::Calibrate(args) => calibrate::calibrate(session, &args),
         Command::Man(man) => {
-            let command = Arguments::command().about(args::ABOUT).after_help(args::CODES);
+            let command = Arguments::command().about(help::ABOUT).after_help(help::CODES);
             let text = man.text(command);
             terminal::out(&text.map_err(|error| Failure::io(Path::new("the manual"), &error))?);
             Ok(exit::OK)

@@ -1,20 +1,22 @@
-//! Which machine is meant: a profile by its name or file, and what somebody knows of their own in place of its
-//! constants. The commands that ask about "my cluster" share these flags.
+//! Which machine is meant: a profile by its name or file, and what somebody knows of their own in place of
+//! its constants. The commands that ask about "my cluster" share these flags.
 //!
-//! The result is a whole profile as a file's text, in which every constant says where it is from. What is known
-//! of a round trip or a sync is completed by `shape`.
+//! The result is a whole profile as a file's text, in which every constant says where it is from. What is
+//! known of a round trip or a sync is completed by `shape`.
 
 pub mod constants;
+pub mod load;
 pub mod shape;
 
 use std::time::Duration;
 
-use host::unit::{Quantiles, show_quantiles};
+use host::unit::{nanos, show_quantiles};
+use kernel::profile::Hardware;
 
 use crate::session::{Failure, Session};
 
 use constants::Constants;
-use shape::{Known, Tail};
+use shape::{ALL, HALF, Known, P99, Tail};
 
 /// The machine of who says nothing.
 const USUAL: &str = "ssd_lan";
@@ -24,7 +26,7 @@ const ALLOWED: (Duration, Duration) = (Duration::from_micros(1), Duration::from_
 /// Which machine is meant.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct MachineArgs {
-    /// A profile: a name of `list`, or a file that `probe` wrote [default: ssd_lan].
+    /// A profile: a name of `list`, or a file that `probe` wrote.
     #[arg(long, value_name = "NAME|PATH")]
     pub profile: Option<String>,
     /// Round trip between two members: `30ms`, or `p50 10ms, p99 40ms`.
@@ -35,36 +37,39 @@ pub struct MachineArgs {
     pub fsync: Option<String>,
 }
 
-/// A machine.
-#[derive(Clone, Debug)]
-pub struct Machine {
-    /// Its profile, as a file's text.
-    pub text: String,
-    /// What it is, in a few words: `ssd_lan, round trip 30 ms (p99 30.4 ms), sync 0.8 ms (p99 4 ms)`.
-    pub about: String,
-}
-
 impl MachineArgs {
+    /// The profile that everything else is taken from.
+    pub fn name(&self) -> &str {
+        self.profile.as_deref().unwrap_or(USUAL)
+    }
+
+    /// Whether anything was said.
+    pub fn is_given(&self) -> bool {
+        self.profile.is_some() || self.rtt.is_some() || self.fsync.is_some()
+    }
+
     /// The profile that was named, with what was given in place of its own.
-    pub fn profile(&self, session: &Session) -> Result<Machine, Failure> {
-        let name = self.profile.as_deref().unwrap_or(USUAL);
-        let mut constants = Constants::load(session, name)?;
+    pub fn constants(&self, session: &Session) -> Result<Constants, Failure> {
+        let mut constants = Constants::load(session, self.name())?;
+        for (name, value, flag) in self.given(&constants.hardware)? {
+            let origin = format!("Given as {flag}; the rest of it follows {}.", self.name());
+            constants.set(name, &value, &origin);
+        }
+        Ok(constants)
+    }
+
+    /// What was given in place of such a machine's constants: name, value, and the flag as it was typed.
+    pub fn given(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Failure> {
+        let mut given = Vec::new();
         if let Some(text) = &self.rtt {
-            let known = known("--rtt", text)?.halved();
-            let all = known.completed(&constants.hardware.link_latency, Tail::Amount);
-            let origin =
-                format!("Given as --rtt {text}, of which one way is half; the rest as in {name}.");
-            constants.set("link_latency", &show_quantiles(&all), &origin);
+            let all = known("--rtt", text)?.one_way().completed(&base.link_latency, Tail::Amount);
+            given.push(("link_latency", show_quantiles(&all), format!("--rtt {text}")));
         }
         if let Some(text) = &self.fsync {
-            let all =
-                known("--fsync", text)?.completed(&constants.hardware.disk_sync, Tail::Factor);
-            let origin = format!("Given as --fsync {text}; the rest in proportion to {name}.");
-            constants.set("disk_sync", &show_quantiles(&all), &origin);
+            let all = known("--fsync", text)?.completed(&base.disk_sync, Tail::Factor);
+            given.push(("disk_sync", show_quantiles(&all), format!("--fsync {text}")));
         }
-        let about = about(name, &constants);
-        let text = constants.text(&format!("{about}."));
-        Ok(Machine { text, about })
+        Ok(given)
     }
 }
 
@@ -72,15 +77,23 @@ fn known(flag: &str, text: &str) -> Result<Known, Failure> {
     Known::parse(text, ALLOWED).map_err(|why| Failure::usage(format!("{flag}: {why}")))
 }
 
+/// A quantile of the round trip between two hosts.
+pub fn round_trip(machine: &Hardware, p: u32) -> Duration {
+    Duration::from_nanos(shape::round_trip_ns(&machine.link_latency, p))
+}
+
+/// A quantile of a sync.
+pub fn sync(machine: &Hardware, p: u32) -> Duration {
+    Duration::from_nanos(machine.disk_sync.at_ppm(u64::from(p)))
+}
+
 /// What a machine is, in a few words.
-fn about(name: &str, constants: &Constants) -> String {
-    let told = |all: &Quantiles, times: u64| {
-        let at = |ppm| time(all.at_ppm(ppm) * times);
-        format!("{} (p99 {})", at(500_000), at(990_000))
+pub fn about(machine: &Hardware) -> String {
+    let told = |of: fn(&Hardware, u32) -> Duration| {
+        let [p50, p99, worst] = [HALF, P99, ALL].map(|p| time(nanos(of(machine, p))));
+        format!("{p50} (p99 {p99}, worst {worst})")
     };
-    let machine = &constants.hardware;
-    let (link, sync) = (told(&machine.link_latency, 2), told(&machine.disk_sync, 1));
-    format!("{name}, round trip {link}, sync {sync}")
+    format!("round trip {}, sync {}", told(round_trip), told(sync))
 }
 
 /// Nanoseconds as people say them, to three digits.

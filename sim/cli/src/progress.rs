@@ -86,6 +86,11 @@ impl Progress {
         self.draw(|p| line_of_run(&p.name, at_ns, p.total, p.begun.elapsed()));
     }
 
+    /// More of the total has passed, which is one of seconds.
+    pub fn waits(&mut self) {
+        self.draw(|p| format!("{}  {} of {} s", p.name, p.begun.elapsed().as_secs(), p.total));
+    }
+
     fn draw(&mut self, line: impl FnOnce(&Progress) -> String) {
         if self.last.elapsed() < self.pause {
             return;

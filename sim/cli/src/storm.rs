@@ -271,7 +271,7 @@ pub fn storm(session: &Session, args: &Args) -> Result<i32, Failure> {
 }
 
 /// As one types it from here.
-fn relative(path: &std::path::Path) -> String {
+pub fn relative(path: &std::path::Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(here).unwrap_or(path).display().to_string()
 }

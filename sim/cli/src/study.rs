@@ -21,16 +21,16 @@
 //! numbers and decide the exit code. What is not shown, not recovered in time or vacuous is a finding.
 
 mod asked;
-mod front;
 pub mod gauge;
 mod keep;
 mod kept_runs;
 mod page;
+mod question;
 mod tasks;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -40,20 +40,22 @@ use host::unit::Size;
 use kernel::outcome::exit;
 use kernel::study::advice::{Cell, Table};
 
-use crate::args::{seeds, setting, size};
+use crate::args::{seeds, size};
 use crate::fleet::{Fleet, News};
 use crate::interrupt::Interrupt;
 use crate::lanes::jobs;
 use crate::ledger::Foreign;
+use crate::machine::MachineArgs;
 use crate::process::Launch;
 use crate::progress::Progress;
-use crate::session::{Failure, Session, worst, write_whole};
+use crate::session::{Failure, Session, worst, writable, write_whole};
 use crate::terminal::{Paint, err, grouped, out};
 
 use asked::Asked;
 pub use keep::update_results;
 use kept_runs::{Opened, Row, Store};
 use page::Page;
+use question::Question;
 use tasks::Task;
 
 /// Seeds of a task at most.
@@ -61,17 +63,21 @@ const CHUNK_MAX: u64 = 50;
 /// Tasks that a process should find at least, so that all of them end at about the same time.
 const TASKS_EACH: u64 = 8;
 
+/// What makes a study another than its file says.
+const TYPED: [&str; 10] = [
+    "sets", "seeds", "format", "scenario", "vary", "measures", "profile", "rtt", "fsync", "report",
+];
+
 /// `study`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
-    /// A study's name, or a path that ends in .toml; before `--set`.
-    pub study: String,
+    #[command(flatten)]
+    pub question: Question,
+    #[command(flatten)]
+    pub machine: MachineArgs,
     /// Every cell runs from A up to but not including B [default: those of the study].
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     pub seeds: Option<Range<u64>>,
-    /// One value for a parameter of the study, or for any other key of its scenario; several may follow.
-    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting, num_args = 1..)]
-    pub sets: Vec<(String, String)>,
     /// Worker processes [default: one for each core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
@@ -82,7 +88,7 @@ pub struct Args {
     #[arg(long)]
     pub fresh: bool,
     /// Write the result to results/studies.
-    #[arg(long, alias = "bless", conflicts_with_all = ["sets", "seeds", "format"])]
+    #[arg(long, alias = "bless", conflicts_with_all = TYPED)]
     pub update_results: bool,
     /// Memory that a worker process may hold; a seed that needs more is lost.
     #[arg(long, value_name = "SIZE", value_parser = size, default_value = "4GiB")]
@@ -93,6 +99,28 @@ pub struct Args {
     /// For people, for machines, or for a spreadsheet.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Form,
+    /// Write front, heat map and table as a page to look at: one file that needs no network.
+    #[arg(long, value_name = "FILE.html")]
+    pub report: Option<PathBuf>,
+}
+
+impl Args {
+    /// A study as its file has it.
+    fn of(name: &str) -> Args {
+        Args {
+            question: Question::of(name),
+            machine: MachineArgs::default(),
+            seeds: None,
+            jobs: None,
+            out: None,
+            fresh: false,
+            update_results: false,
+            memory: Size(4 << 30),
+            patience: Duration::from_secs(60),
+            format: Form::Human,
+            report: None,
+        }
+    }
 }
 
 /// For whom the output is.
@@ -118,23 +146,26 @@ struct Order {
     /// Whether somebody named the folder.
     named: bool,
     fresh: bool,
+    /// Where is said what was kept and how long the rest took.
+    tell: fn(&str),
     /// How this program is called.
     program: &'static str,
 }
 
 /// What a study came to.
-struct Finished {
+pub struct Finished {
     asked: Asked,
     seeds: Range<u64>,
-    table: Table,
+    /// What each seed of each cell measured.
+    pub table: Table,
     /// Runs by cell that are no clean pass.
-    failed: Vec<u64>,
+    pub failed: Vec<u64>,
     /// The kinds of those runs, in the order of their first.
     failures: Vec<Failed>,
     /// How this program is called.
     program: &'static str,
     /// The worst that befell a run, as an exit code.
-    code: i32,
+    pub code: i32,
     dir: PathBuf,
 }
 
@@ -153,6 +184,7 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Failure> {
     if args.update_results {
         return keep::renew(session, args);
     }
+    args.report.as_deref().map_or(Ok(()), writable)?;
     let order = Order::new(session, args)?;
     let interrupt = Interrupt::listen()?;
     let path = order.dir.join("results.jsonl");
@@ -172,12 +204,28 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Failure> {
         write_whole(&path, &svg)?;
         err(&format!("map: {}\n", path.display()));
     }
+    if let Some(path) = &args.report {
+        page.layout().write(path)?;
+    }
     out(&match args.format {
         Form::Human => page.human(Paint::stdout()),
         Form::Json => format!("{}\n", page.json()),
         Form::Csv => page.csv(),
     });
     Ok(finished.code)
+}
+
+/// Runs a study that another command has written, without a word; its runs are kept beside its file. `None`
+/// if it was stopped.
+pub fn answer(
+    session: &Session,
+    file: &Path,
+    jobs: Option<u16>,
+    stop: &AtomicBool,
+) -> Result<Option<Finished>, Failure> {
+    let args = Args { jobs, ..Args::of(&file.display().to_string()) };
+    let order = Order::new(session, &args)?;
+    Order { dir: file.with_extension(""), tell: |_| (), ..order }.run(stop)
 }
 
 /// The file of a heat map; a study with several names the columns of all but the first.
@@ -187,13 +235,11 @@ fn picture(name: &str, column: Option<&str>) -> String {
 
 impl Order {
     fn new(session: &Session, args: &Args) -> Result<Order, Failure> {
-        let asked = Asked::new(session, &args.study, &args.sets)?;
+        let question = args.question.on(session, &args.machine)?;
+        let asked = Asked::new(session, &question)?;
         let keys = asked.keys(session)?;
-        let mut arguments = vec!["gauge".to_string(), args.study.clone()];
-        arguments.extend(["--memory".to_string(), format!("{}B", args.memory.0)]);
-        for (name, value) in &args.sets {
-            arguments.extend(["--set".to_string(), format!("{name}={value}")]);
-        }
+        let gauge = ["gauge".to_string(), format!("--memory={}B", args.memory.0)];
+        let arguments = gauge.into_iter().chain(question.arguments()).collect();
         let contents = asked.study.name.clone();
         let default = session.state("studies").join(&asked.study.name);
         Ok(Order {
@@ -204,6 +250,7 @@ impl Order {
             dir: args.out.clone().unwrap_or(default),
             named: args.out.is_some(),
             fresh: args.fresh,
+            tell: err,
             program: session.registry.program(),
             asked,
         })
@@ -217,7 +264,7 @@ impl Order {
         let Opened { mut store, damaged, foreign } = Store::open(&self.dir, foreign)?;
         if foreign > 0 {
             let (path, runs) = (store.ledger.path.display(), grouped(foreign as u64));
-            err(&format!("{path}: {runs} older runs of another build dropped\n"));
+            (self.tell)(&format!("{path}: {runs} older runs of another build dropped\n"));
         }
         if damaged > 0 {
             let path = store.ledger.path.display();
@@ -232,7 +279,7 @@ impl Order {
         if missing < all {
             let (there, all, path) =
                 (grouped(all - missing), grouped(all), store.ledger.path.display());
-            err(&format!("{path}: {there} of {all} runs are there already\n"));
+            (self.tell)(&format!("{path}: {there} of {all} runs are there already\n"));
         }
         let begun = Instant::now();
         let trouble = self.fill(&mut store, tasks, missing, stop);
@@ -246,7 +293,7 @@ impl Order {
         let seconds = begun.elapsed().as_secs_f64().max(1e-3);
         let (cells, seeds) = (self.keys.len(), self.seeds.end - self.seeds.start);
         let rate = missing as f64 / seconds;
-        err(&format!(
+        (self.tell)(&format!(
             "{}: {cells} cells x {seeds} seeds; {} runs in {seconds:.1} s: {rate:.1} runs/s, {:.2} cells/s\n",
             self.asked.study.name,
             grouped(missing),

@@ -20,6 +20,20 @@ impl Html {
         Html(format!("<{tag}{class}>{inside}</{tag}>"))
     }
 
+    /// An element with these attributes around other pieces.
+    pub fn with(
+        tag: &'static str,
+        attributes: &[(&'static str, &dyn std::fmt::Display)],
+        inside: impl IntoIterator<Item = Html>,
+    ) -> Html {
+        let mut out = format!("<{tag}");
+        for (name, value) in attributes {
+            let _ = write!(out, " {name}=\"{}\"", text(&value.to_string()));
+        }
+        let inside: Html = inside.into_iter().collect();
+        Html(format!("{out}>{inside}</{tag}>"))
+    }
+
     /// An empty place that a script fills.
     pub fn place(id: &'static str) -> Html {
         Html(format!("<div id=\"{id}\"></div>"))

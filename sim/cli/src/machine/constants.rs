@@ -5,6 +5,7 @@
 //! Left out: comments of the copied file, and rows that its constants were fitted on once they are replaced.
 
 use host::settings::Settings;
+use host::unit::show_quantiles;
 use kernel::doc::{Doc, Reader, Value};
 use kernel::profile::{Hardware, Profile};
 
@@ -95,6 +96,25 @@ impl Constants {
         }
     }
 
+    /// The same machine with another time for each way over a link, in nanoseconds.
+    pub fn with_links(&self, origin: &str, change: impl Fn(u64) -> u64) -> Constants {
+        let mut other = self.clone();
+        other.set("link_latency", &show_quantiles(&self.hardware.link_latency.map(change)), origin);
+        other
+    }
+
+    /// The same machine with another time for each sync, in nanoseconds.
+    pub fn with_syncs(&self, origin: &str, change: impl Fn(u64) -> u64) -> Constants {
+        let mut other = self.clone();
+        other.set("disk_sync", &show_quantiles(&self.hardware.disk_sync.map(change)), origin);
+        other
+    }
+
+    /// A constant by its name.
+    pub fn get(&self, name: &str) -> Option<&Constant> {
+        self.all.iter().find(|c| c.name == name)
+    }
+
     /// The file, with these lines of comment at its head.
     pub fn text(&self, head: &str) -> String {
         let mut out: String = head.lines().map(|line| format!("# {line}\n")).collect();
@@ -113,7 +133,7 @@ impl Constants {
 }
 
 /// A text as TOML has it: as JSON does, but for one character.
-fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string().replace('\u{7f}', "\\u007f")
 }
 

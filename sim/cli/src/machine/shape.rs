@@ -3,10 +3,10 @@
 //!
 //! Between two values that are given the others lie as far along as the base's do. Beyond them it depends on
 //! what varies. A disk that is slower is slower at whatever it does, so a sync's tail grows by the same
-//! *factor*. Distance adds delay and no jitter, so a link's tail keeps the same *amount*; a link that is faster
-//! than the base's has less. Where two values tell a link's jitter, the worst lies beyond the last as far as
-//! that lies beyond the first, for queues that were seen grow. Whole numbers throughout: a profile is the same
-//! on every machine.
+//! *factor*. Distance adds delay and no jitter, so a link's tail keeps the same *amount*; a link that is
+//! faster than the base's has less. Where two values tell a link's jitter, the worst lies beyond the last as
+//! far as that lies beyond the first, for queues that were seen grow. Whole numbers throughout: a profile is
+//! the same on every machine.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,9 +16,11 @@ use host::unit::{Quantiles, Ratio, nanos, parse_duration, parse_quantiles, parse
 /// Where quantiles are told, in parts per million.
 const TOLD: [u32; 6] = [0, 500_000, 900_000, 990_000, 999_000, 1_000_000];
 /// The median.
-const HALF: u32 = 500_000;
+pub const HALF: u32 = 500_000;
+/// The 99th percentile.
+pub const P99: u32 = 990_000;
 /// The worst.
-const ALL: u32 = 1_000_000;
+pub const ALL: u32 = 1_000_000;
 
 /// How what lies beyond the values that are known follows from them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,9 +69,27 @@ impl Known {
         Ok(Known(known))
     }
 
-    /// Half of each: one way of a round trip.
-    pub fn halved(&self) -> Known {
-        Known(self.0.iter().map(|(p, ns)| (*p, ns / 2)).collect())
+    /// Of these quantiles in any order; one that is less than one before it counts as that one.
+    ///
+    /// # Panics
+    /// If there is none.
+    pub fn of(points: impl IntoIterator<Item = (u32, u64)>) -> Known {
+        let (mut all, mut most): (BTreeMap<u32, u64>, u64) = (points.into_iter().collect(), 0);
+        assert!(!all.is_empty(), "something is known");
+        for ns in all.values_mut() {
+            most = most.max(*ns);
+            *ns = most;
+        }
+        Known(all)
+    }
+
+    /// One way of a round trip. Up to the median that is half. A round trip that takes longer was held up
+    /// on one of its ways: so a way has all of that delay, and half as often.
+    pub fn one_way(&self) -> Known {
+        Known::of(self.0.iter().map(|(p, ns)| match self.0.get(&HALF) {
+            Some(median) if *p > HALF => (p.midpoint(ALL), ns - median / 2),
+            _ => (*p, ns / 2),
+        }))
     }
 
     /// All of the distribution.
@@ -84,7 +104,12 @@ impl Known {
         for p in TOLD {
             all.entry(p).or_insert_with(|| known.at(p, base, tail));
         }
-        let points = all.iter().map(|(p, ns)| {
+        Known(all).whole()
+    }
+
+    /// The distribution, of which the least and the worst are known.
+    pub fn whole(&self) -> Quantiles {
+        let points = self.0.iter().map(|(p, ns)| {
             let p = host::unit::show_ratio(Ratio(*p));
             format!("p{} {}", p.trim_end_matches('%'), show(Duration::from_nanos(*ns)))
         });
@@ -115,6 +140,12 @@ impl Known {
             (None, None) => base.at_ppm(u64::from(p)),
         }
     }
+}
+
+/// A quantile of the round trip over two such ways, in nanoseconds: the reverse of [`Known::one_way`].
+pub fn round_trip_ns(way: &Quantiles, p: u32) -> u64 {
+    let at = |p: u32| way.at_ppm(u64::from(p));
+    if p > HALF { at(HALF) + at(p.midpoint(ALL)) } else { 2 * at(p) }
 }
 
 /// A quantile on the far side of the nearest that is known.
@@ -169,6 +200,19 @@ mod tests {
         assert!(text.starts_with("p0 4970us, p50 5ms, p90 8157894ns, p99 20ms"), "{text}");
         assert!(text.ends_with("p100 35ms"), "{text}");
         assert!(all("p50 2ms, p99 40ms", Tail::Factor).ends_with("p99.9 160ms, p100 800ms"));
+    }
+
+    #[test]
+    fn two_ways_that_are_drawn_make_the_round_trip_that_was_given() {
+        let known = Known::parse("p50 10ms, p99 40ms", ANY).unwrap();
+        let way = known.one_way().completed(&base(), Tail::Amount);
+        assert_eq!([HALF, P99].map(|p| round_trip_ns(&way, p)), [10_000_000, 40_000_000]);
+        let ways: Vec<u64> = (0..1_000).map(|i| way.at_ppm(i * 1_000 + 500)).collect();
+        let mut trips: Vec<u64> =
+            ways.iter().flat_map(|a| ways.iter().map(move |b| a + b)).collect();
+        trips.sort_unstable();
+        let (p50, p99) = (trips[500_000] / 1_000_000, trips[990_000] / 1_000_000);
+        assert!((10..=11).contains(&p50) && (38..=44).contains(&p99), "{p50} ms, {p99} ms");
     }
 
     #[test]

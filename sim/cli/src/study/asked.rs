@@ -14,6 +14,7 @@ use kernel::run::Options;
 use kernel::scenario::Scenario;
 use kernel::study::Study;
 
+use super::question::Question;
 use crate::ledger::{contents, sum};
 use crate::session::{Failure, Session};
 
@@ -31,8 +32,8 @@ pub struct Asked {
 
 impl Asked {
     /// A study by name or path, with what was set.
-    pub fn new(session: &Session, name: &str, sets: &[(String, String)]) -> Result<Asked, Failure> {
-        let study = session.library.study(name)?;
+    pub fn new(session: &Session, question: &Question) -> Result<Asked, Failure> {
+        let (study, sets) = (question.study(session)?, &question.sets);
         let (mut fixed, mut others) = (Vec::new(), Vec::new());
         for (key, value) in sets {
             if value.is_empty() || value.contains('=') {
@@ -68,6 +69,9 @@ impl Asked {
             }
             let told = self.told(values).join(" ");
             match self.written(&failure.text) {
+                Some((place, text)) if place.starts_with("--") => {
+                    Failure::usage(format!("{place}: {text}"))
+                }
                 Some((place, text)) if failure.code == exit::USAGE => {
                     Failure::data(format!("{place}: {text}"))
                 }

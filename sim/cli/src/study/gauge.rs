@@ -19,21 +19,19 @@ use serde_json::json;
 
 use super::asked::Asked;
 use super::kept_runs::Row;
-use crate::args::{setting, size};
+use super::question::Question;
+use crate::args::size;
 use crate::session::{Failure, Session};
 use crate::worker::{limit, ready, requests, say};
 
 /// `gauge`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// A study's name, or a path that ends in .toml.
-    pub study: String,
+    #[command(flatten)]
+    pub question: Question,
     /// Bytes that this process may hold.
     #[arg(long, value_parser = size)]
     pub memory: Size,
-    /// As the study was asked.
-    #[arg(long = "set", value_parser = setting)]
-    pub sets: Vec<(String, String)>,
 }
 
 /// Seeds of a cell.
@@ -64,7 +62,7 @@ impl Request {
 /// Runs what is asked for.
 pub fn gauge(session: &Session, args: &Args) -> Result<i32, Failure> {
     limit(args.memory)?;
-    let asked = Asked::new(session, &args.study, &args.sets)?;
+    let asked = Asked::new(session, &args.question)?;
     say(&ready(&asked.study.name));
     let mut latest: Option<(usize, String, Arc<Scenario>)> = None;
     for Request { cell, from, to } in requests(Request::parse)? {

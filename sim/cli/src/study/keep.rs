@@ -16,7 +16,7 @@ use kernel::outcome::exit;
 
 use super::asked::Asked;
 use super::page::Page;
-use super::{Args, Form, Order, picture};
+use super::{Args, Order, Question, picture};
 use crate::args::UpdateResults;
 use crate::interrupt::Interrupt;
 use crate::ledger::sum;
@@ -29,7 +29,7 @@ const INPUTS: &str = "Inputs: ";
 
 /// The hash of what a study's page depends on, but for the program.
 fn inputs(session: &Session, name: &str) -> Result<String, Failure> {
-    let asked = Asked::new(session, name, &[])?;
+    let asked = Asked::new(session, &Question::of(name))?;
     let mut text = session.library.study_text(name)?;
     for cell in 0..asked.cells.len() {
         let scenario = asked.scenario(session, cell)?;
@@ -40,32 +40,16 @@ fn inputs(session: &Session, name: &str) -> Result<String, Failure> {
     Ok(sum(text.as_bytes()))
 }
 
-/// Runs a study as its file has it.
-fn order(name: &str) -> Args {
-    Args {
-        study: name.to_string(),
-        seeds: None,
-        sets: Vec::new(),
-        jobs: None,
-        out: None,
-        fresh: false,
-        update_results: true,
-        memory: host::unit::Size(4 << 30),
-        patience: std::time::Duration::from_secs(60),
-        format: Form::Human,
-    }
-}
-
 /// A study's page and pictures as files, once it has been run. `None` if it was stopped.
 fn result(
     session: &Session,
     args: &Args,
     stop: &AtomicBool,
 ) -> Result<Option<Vec<(String, String)>>, Failure> {
-    let hash = inputs(session, &args.study)?;
+    let hash = inputs(session, &args.question.study)?;
     let Some(finished) = Order::new(session, args)?.run(stop)? else { return Ok(None) };
     if finished.code != exit::OK {
-        let text = format!("{}: runs failed; see `study {0}`", args.study);
+        let text = format!("{}: runs failed; see `study {0}`", args.question.study);
         return Err(Failure { code: finished.code, text });
     }
     let page = Page::new(&finished);
@@ -93,7 +77,7 @@ fn folder(session: &Session) -> Result<PathBuf, Failure> {
 /// `study NAME --update-results`.
 pub fn renew(session: &Session, args: &Args) -> Result<i32, Failure> {
     let dir = folder(session)?;
-    if host::text::is_toml(&args.study) {
+    if host::text::is_toml(&args.question.study) {
         return Err(Failure::usage("--update-results takes the name of a study, not a path"));
     }
     let interrupt = Interrupt::listen()?;
@@ -135,7 +119,7 @@ pub fn update_results(
             differing += usize::from(outdated(session, &name, &dir.join(&page))?);
             continue;
         }
-        let Some(files) = result(session, &order(&name), &never)? else { continue };
+        let Some(files) = result(session, &Args::of(&name), &never)? else { continue };
         fs::create_dir_all(&dir).map_err(|e| Failure::io(&dir, &e))?;
         for (file, text) in files {
             let told = format!("studies/{file}");

@@ -11,10 +11,12 @@ use kernel::study::design::spoken;
 use kernel::study::statistics::{INTERVAL_SEEDS, RESAMPLES, Summary};
 use serde_json::{Map, Value, json};
 
-use super::front::{Point, front_text};
 use super::{Failed, Finished};
 use crate::args::quoted;
 use crate::heat::{Heat, Mark, Panel, Tile};
+use crate::html;
+use crate::layout::{Layout, Part};
+use crate::plane::{Plane, Spot};
 use crate::table::{row, table, wrapped};
 use crate::terminal::Paint;
 use crate::words::{self, head, heads};
@@ -56,7 +58,7 @@ impl<'a> Page<'a> {
             self.typed("   ")
         );
         text.push_str(&format!("  {}\n\n", self.study.title));
-        text.push_str(&self.means());
+        text.push_str(&table(self.means(), 2, Some(1 + self.study.params.len())));
         text.push_str(&self.failures());
         text.push_str(&self.legend());
         text.push_str(&self.picture());
@@ -71,28 +73,77 @@ impl<'a> Page<'a> {
         text
     }
 
-    /// The front by its first two columns, where there are cells enough to see something.
+    /// The front, where there are cells enough to see something.
     fn picture(&self) -> String {
-        let (&[x, y, ..], true) =
-            (&self.study.minimise[..], self.table.cells.len() >= PICTURED_MIN)
-        else {
-            return String::new();
-        };
-        let scales = [self.scale(x), self.scale(y)];
-        let point = |(i, cell): (usize, &Cell)| {
-            let mark = self.marks(i).chars().next();
-            Some(Point { x: cell.mean(x)? / scales[0].1, y: cell.mean(y)? / scales[1].1, mark })
-        };
-        let points: Vec<Point> = self.table.cells.iter().enumerate().filter_map(point).collect();
-        if points.is_empty() {
-            return String::new();
+        match self.plane().filter(|_| self.table.cells.len() >= PICTURED_MIN) {
+            Some(plane) => format!("\n{}", plane.text()),
+            None => String::new(),
         }
-        let name = |column: usize, unit: &str| {
-            format!("{} {unit}", self.study.columns[column].name).trim_end().to_string()
+    }
+
+    /// The cells by the first two columns of the front.
+    fn plane(&self) -> Option<Plane> {
+        let &[x, y, ..] = &self.study.minimise[..] else { return None };
+        self.plane_of([x, y])
+    }
+
+    fn plane_of(&self, columns: [usize; 2]) -> Option<Plane> {
+        let scales = columns.map(|column| self.scale(column));
+        let spot = |(i, cell): (usize, &Cell)| {
+            let [x, y] = [0, 1].map(|axis| {
+                let s = cell.summaries[columns[axis]].as_ref()?;
+                Some([s.mean, s.ci[0], s.ci[1]].map(|n| n / scales[axis].1))
+            });
+            let name = self.finished.asked.told(&cell.params).join(" ");
+            Some(Spot { x: x?, y: y?, marks: self.marks(i), name })
         };
-        let names = [name(x, &scales[0].0), name(y, &scales[1].0)];
-        let picture = front_text([&names[0], &names[1]], &points);
-        picture.lines().fold("\n".to_string(), |text, line| text + "  " + line + "\n")
+        let spots: Vec<Spot> = self.table.cells.iter().enumerate().filter_map(spot).collect();
+        let name = |axis: usize| {
+            let column = &self.study.columns[columns[axis]];
+            format!("{} {}", column.name, scales[axis].0).trim_end().to_string()
+        };
+        (!spots.is_empty()).then(|| Plane { names: [0, 1].map(name), spots })
+    }
+
+    /// As a page to look at. A study that says nothing of a front or a map is drawn by its first columns and
+    /// parameters.
+    pub fn layout(&self) -> Layout {
+        let (seeds, cells) = (&self.finished.seeds, self.table.cells.len());
+        let mut page = Layout::new(&self.study.name);
+        page.lead(&self.study.title);
+        page.lead(&format!(
+            "{cells} cells of {}, seeds {seeds:?}{}",
+            self.study.scenario,
+            self.typed(", ")
+        ));
+        let advice = self.advice.iter().map(|advice| Part::Text(advice.text.clone()));
+        page.section(const { head("recommended") }, advice);
+        let turns = self.study.turns.iter().map(|bound| self.table.turns(self.study, bound));
+        page.section(const { head("on what it turns") }, turns.map(Part::Text));
+        let first = || self.plane_of([0, (self.study.columns.len() > 1).then_some(1)?]);
+        page.section(const { head("front") }, self.plane().or_else(first).map(Part::Plane));
+        let usual = kernel::study::Map { x: 0, y: 1, columns: vec![0], log: false };
+        if let Some(map) =
+            self.study.map.as_ref().or((self.study.params.len() > 1).then_some(&usual))
+        {
+            let maps = map.columns.iter().map(|column| html::heat(&self.map(map, *column)));
+            page.section(const { head("map") }, maps.map(Part::Drawn));
+        }
+        let means = Part::Table(self.means(), 1 + self.study.params.len());
+        let legend = Part::Drawn(html::preformatted(self.legend().trim_start_matches('\n')));
+        page.section(const { head("cells") }, [means, legend]);
+        let failed =
+            |f: &Failed| [Part::Text(format!("{} {}", f.runs, f.kind)), Part::Typed(self.again(f))];
+        page.section(const { head("failed") }, self.finished.failures.iter().flat_map(failed));
+        page
+    }
+
+    /// What runs the first of them again.
+    fn again(&self, failed: &Failed) -> String {
+        let Finished { asked, program, .. } = self.finished;
+        let ((cell, seed), scenario) = (failed.first, quoted(&self.study.scenario));
+        let sets = set(&asked.sets_of(cell));
+        format!("{program} run {scenario} --seed {seed} {sets}").trim_end().to_string()
     }
 
     /// What was set on the command line, as it was typed, after `before`; nothing if nothing was.
@@ -103,13 +154,7 @@ impl<'a> Page<'a> {
 
     /// The kinds of failed runs, each with how its first is run again.
     fn failures(&self) -> String {
-        let line = |failed: &Failed| {
-            let Finished { asked, program, .. } = self.finished;
-            let ((cell, seed), scenario) = (failed.first, &self.study.scenario);
-            let sets = set(&asked.sets_of(cell));
-            let again = format!("{program} run {scenario} --seed {seed} {sets}");
-            format!("  failed  {} {}: {}\n", failed.runs, failed.kind, again.trim_end())
-        };
+        let line = |f: &Failed| format!("  failed  {} {}: {}\n", f.runs, f.kind, self.again(f));
         let lines: String = self.finished.failures.iter().map(line).collect();
         if lines.is_empty() { lines } else { format!("\n{lines}") }
     }
@@ -136,7 +181,7 @@ impl<'a> Page<'a> {
         text + &format!("\n  {}\n{told}", paint.bold(const { head("on what it turns") }))
     }
 
-    fn means(&self) -> String {
+    fn means(&self) -> Vec<Vec<String>> {
         let columns = 0..self.study.columns.len();
         let scales: Vec<(String, f64)> = columns.clone().map(|c| self.scale(c)).collect();
         let mut head = vec![String::new()];
@@ -153,7 +198,7 @@ impl<'a> Page<'a> {
             row.push(self.finished.failed[i].to_string());
             rows.push(row);
         }
-        table(rows, 2, Some(1 + self.study.params.len()))
+        rows
     }
 
     fn marks(&self, cell: usize) -> String {
@@ -295,11 +340,11 @@ impl<'a> Page<'a> {
         let Some(map) = &self.study.map else { return Vec::new() };
         let name =
             |at: usize, column: usize| (at > 0).then_some(self.study.columns[column].name.as_str());
-        let one = |(at, column): (usize, &usize)| (name(at, *column), self.map(map, *column));
+        let one = |(at, column): (usize, &usize)| (name(at, *column), self.map(map, *column).svg());
         map.columns.iter().enumerate().map(one).collect()
     }
 
-    fn map(&self, map: &kernel::study::Map, column: usize) -> String {
+    fn map(&self, map: &kernel::study::Map, column: usize) -> Heat {
         let (unit, scale) = self.scale(column);
         let mut panels: Vec<Panel> = Vec::new();
         for (i, cell) in self.table.cells.iter().enumerate() {
@@ -340,7 +385,6 @@ impl<'a> Page<'a> {
             log: map.log,
             panels,
         }
-        .svg()
     }
 }
 

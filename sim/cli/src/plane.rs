@@ -1,9 +1,9 @@
-//! The Pareto front in the terminal: cells by two columns, the first to the right and the second upwards, in
+//! A Pareto front: cells by two columns, the first to the right and the second upwards; in the terminal in
 //! sixteen lines of plain characters at most. Less is better in both, so what is good lies at the lower
 //! left. Cells are drawn with the marks that they have in the table, and where several share a place, with
-//! the one that matters most: recommended, on the front, none, breaking a constraint.
+//! the one that matters most: recommended, today's, on the front, none, breaking a constraint.
 //!
-//! Left out: intervals, which stand in the table, and which cell is which but for the recommended one.
+//! Left to pages: intervals, which stand in the table, and which cell is which but for the recommended one.
 
 use crate::axis::Axis;
 
@@ -14,11 +14,43 @@ const COLUMNS: usize = 64;
 /// What a cell without a mark is drawn as.
 const PLAIN: char = 'o';
 /// Marks from the least to the most important.
-const MARKS: [char; 4] = ['x', PLAIN, '*', '>'];
+const MARKS: [char; 5] = ['x', PLAIN, '*', 't', '>'];
 
-/// A cell of the picture.
+/// Cells by two columns.
+#[derive(Clone, Debug)]
+pub struct Plane {
+    /// The columns, with their units.
+    pub names: [String; 2],
+    /// The cells.
+    pub spots: Vec<Spot>,
+}
+
+/// A cell with all that a page shows of it.
+#[derive(Clone, Debug)]
+pub struct Spot {
+    /// To the right: the mean and the ends of its interval.
+    pub x: [f64; 3],
+    /// Upwards.
+    pub y: [f64; 3],
+    /// Its marks in the table, the most important first.
+    pub marks: String,
+    /// Which cell it is.
+    pub name: String,
+}
+
+impl Plane {
+    /// For the terminal, indented.
+    pub fn text(&self) -> String {
+        let point = |s: &Spot| Point { x: s.x[0], y: s.y[0], mark: s.marks.chars().next() };
+        let points: Vec<Point> = self.spots.iter().map(point).collect();
+        let picture = front_text([&self.names[0], &self.names[1]], &points);
+        picture.lines().map(|line| format!("  {line}\n")).collect()
+    }
+}
+
+/// A cell as the terminal shows it.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Point {
+struct Point {
     /// To the right.
     pub x: f64,
     /// Upwards.
@@ -28,7 +60,7 @@ pub struct Point {
 }
 
 /// Draws points; the names of the two columns have their units with them.
-pub fn front_text([x, y]: [&str; 2], points: &[Point]) -> String {
+fn front_text([x, y]: [&str; 2], points: &[Point]) -> String {
     let values = |of: fn(&Point) -> f64| points.iter().map(of).collect::<Vec<_>>();
     let (across, up) = (Axis::of(&values(|p| p.x), &[]), Axis::of(&values(|p| p.y), &[]));
     let place = |axis: &Axis, value: f64, places: usize| {
@@ -71,7 +103,7 @@ pub fn front_text([x, y]: [&str; 2], points: &[Point]) -> String {
 }
 
 /// A column's name, and that its axis is no even one.
-fn named(name: &str, axis: &Axis) -> String {
+pub fn named(name: &str, axis: &Axis) -> String {
     if axis.is_log() { format!("{name}, by logarithm") } else { name.to_string() }
 }
 

@@ -1,0 +1,81 @@
+//! The program's short help. Commands stand in it by what they are for, and a test holds that against the
+//! commands that exist.
+//!
+//! Left out: the help of each command, which stands with its arguments.
+
+use clap::CommandFactory;
+
+use crate::args::Arguments;
+
+/// Commands by what they are for; what each does, its own help says.
+const GROUPS: [(&str, &[&str]); 7] = [
+    ("First", &["tour"]),
+    ("Any program", &["storm", "check-program"]),
+    ("One seed", &["list", "explain", "show", "run", "verify", "diff", "state", "cause", "shrink"]),
+    ("Many seeds", &["sweep", "merge", "plants", "judge"]),
+    ("Your machines", &["probe"]),
+    ("Studies", &["study", "reproduce"]),
+    ("Upkeep", &["update-results", "calibrate", "completions", "man"]),
+];
+
+/// What the program does.
+pub const ABOUT: &str =
+    "Runs clusters of real node code in virtual time: one seed, one storm, the same every time.";
+
+/// How it ends.
+pub const CODES: &str = "\
+Exit codes: 0 pass or shown, 1 safety, 2 liveness, 3 node panic, 4 not deterministic, 5 not shown,
+6 unknown or vacuous, 7 livelock or deadlock, 8 memory, time or a dead worker, 64 usage, 65 bad input file,
+74 input/output, 130 interrupted. Among several failures the lowest non-zero code wins.
+";
+
+/// For who has the project's own scenarios.
+const EXAMPLES: &str = "\
+Examples:
+  cargo wavetank tour
+  cargo wavetank run snapshot_starves_heartbeat --seed 7
+  cargo wavetank sweep swarm --seeds 0..200
+
+";
+
+/// The short help of a program that is started like this. Another program's scenarios are its own, so
+/// the examples go.
+pub fn help(program: &str) -> String {
+    let command = Arguments::command();
+    let mut text = format!("{ABOUT}\n\nUsage: {program} [COMMAND] [OPTIONS]\n\n");
+    for (group, names) in GROUPS {
+        let line = |name: &&str| {
+            let about = command.find_subcommand(name).and_then(|c| c.get_about());
+            format!("  {name:<15} {}\n", about.expect("a command has a sentence"))
+        };
+        let lines: String = names.iter().map(line).collect();
+        text.push_str(&format!("{group}:\n{lines}\n"));
+    }
+    text.push_str(if program == "cargo wavetank" { EXAMPLES } else { "" });
+    text + &format!("`{program} help COMMAND` explains one of them.\n{CODES}")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn help_names_exactly_the_commands_there_are() {
+        let command = Arguments::command();
+        let visible = command.get_subcommands().filter(|c| !c.is_hide_set());
+        let visible: BTreeSet<&str> = visible.map(|c| c.get_name()).collect();
+        let listed = GROUPS.iter().flat_map(|(_, names)| *names).copied();
+        assert_eq!(listed.collect::<BTreeSet<_>>(), visible);
+        command.debug_assert();
+    }
+
+    #[test]
+    fn help_begins_commands_as_the_program_is_started() {
+        assert!(help("cargo wavetank").contains("  cargo wavetank run snapshot_"));
+        let other = help("cargo run -p mine --");
+        assert!(other.contains("Usage: cargo run -p mine -- [COMMAND]"), "{other}");
+        assert!(!other.contains("cargo wavetank") && !other.contains("snapshot"), "{other}");
+    }
+}

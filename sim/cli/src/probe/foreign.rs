@@ -1,0 +1,218 @@
+//! What other tools have measured: syncs by `fio --output-format=json`, which has their percentiles from
+//! version 3.5 on, and round trips by `ping` of Linux, BusyBox, the BSDs or Windows, in English. Of several
+//! jobs the slowest counts.
+//!
+//! Left out: fio's bandwidths, which are those of the job and not of the disk when it syncs each write.
+
+use std::fs::File;
+use std::io::{BufReader, Read};
+use std::path::Path;
+
+use host::unit::show_quantiles;
+use serde_json::Value;
+
+use super::samples::{Samples, rounded};
+use crate::machine::constants::Constants;
+use crate::machine::shape::{ALL, HALF, Known, Tail};
+use crate::session::Failure;
+use crate::terminal::grouped;
+
+/// A week of `ping` fits.
+const BYTES_MAX: u64 = 64_000_000;
+/// No sync and no round trip takes an hour.
+const NS_MAX: f64 = 3.6e12;
+const JOB: &str = "fio --name=log --directory=DIR --rw=write --bs=2300 --size=22m --fdatasync=1 \
+                   --output-format=json";
+
+/// Takes the syncs of a file into a profile, and says how much that rests on.
+pub fn take_fio(path: &Path, constants: &mut Constants) -> Result<String, Failure> {
+    let (syncs, told) = read(path, fio)?;
+    let all = syncs.completed(&constants.hardware.disk_sync, Tail::Factor);
+    let origin = format!("Measured by fio, {}: {told}.", path.display());
+    constants.set("disk_sync", &show_quantiles(&all), &origin);
+    Ok(origin)
+}
+
+/// The same for round trips.
+pub fn take_ping(path: &Path, constants: &mut Constants) -> Result<String, Failure> {
+    let (trips, told) = read(path, ping)?;
+    let all = trips.one_way().completed(&constants.hardware.link_latency, Tail::Amount);
+    let origin = format!("Measured by ping, {}: {told}.", path.display());
+    constants.set("link_latency", &show_quantiles(&all), &origin);
+    Ok(origin)
+}
+
+/// A distribution and what it rests on, or why there is none.
+type Found = Result<(Known, String), String>;
+
+fn read(path: &Path, parse: fn(&str) -> Found) -> Result<(Known, String), Failure> {
+    let mut bytes = Vec::new();
+    let file = File::open(path).and_then(|file| host::text::decoded(BufReader::new(file)));
+    let length = file.and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    let found = match length.map_err(|why| Failure::input(path, &why))? as u64 {
+        0..=BYTES_MAX => parse(&String::from_utf8_lossy(&bytes)),
+        _ => Err("too large; a file may have 64 MB".to_string()),
+    };
+    found.map_err(|why| Failure::data(format!("{}: {why}", path.display())))
+}
+
+fn nanoseconds(number: f64) -> Option<u64> {
+    (0.0..=NS_MAX).contains(&number).then(|| rounded(number.round() as u64))
+}
+
+fn counted(count: u64, what: &str) -> String {
+    let few = if count < 1_000 { ", too few for a tail, which takes thousands" } else { "" };
+    format!("{} {what}{few}", grouped(count))
+}
+
+fn fio(text: &str) -> Found {
+    // Its notes stand before the object, and with `normal,json` its page does.
+    let object = &text[text.find('{').unwrap_or(0)..];
+    let all = match serde_json::Deserializer::from_str(object).into_iter::<Value>().next() {
+        Some(Err(why)) if why.is_eof() => return Err("the output of fio is cut short".to_string()),
+        first => first.and_then(Result::ok).unwrap_or_default(),
+    };
+    let Some(jobs) = all["jobs"].as_array().filter(|jobs| !jobs.is_empty()) else {
+        return Err(format!("this is not what fio prints as JSON; run: {JOB}"));
+    };
+    if let Some(job) = jobs.iter().find(|job| job["error"].as_u64().is_some_and(|code| code != 0)) {
+        return Err(format!("job {} ended with error {}", job["jobname"], job["error"]));
+    }
+    let worst = |job: &&Value| job["sync"]["lat_ns"]["max"].as_u64().unwrap_or(0);
+    let Some(job) = jobs.iter().filter(|job| worst(job) > 0).max_by_key(worst) else {
+        let options = [&jobs[0]["job options"], &all["global options"]];
+        let kind = options.iter().find_map(|options| options["rw"].as_str()).unwrap_or("read");
+        return Err(format!(
+            "job {} (rw={kind}) has timed no syncs; run: {JOB}",
+            jobs[0]["jobname"]
+        ));
+    };
+    let syncs = &job["sync"]["lat_ns"];
+    let ns = |value: &Value| nanoseconds(value.as_f64()?);
+    let (Some(least), Some(most), Some(percentiles)) =
+        (ns(&syncs["min"]), ns(&syncs["max"]), syncs["percentile"].as_object())
+    else {
+        return Err(format!("job {} has no percentiles of its syncs; run: {JOB}", job["jobname"]));
+    };
+    // A percentile is the middle of a bucket, and may lie beyond the worst.
+    let point = |(p, value): (&String, &Value)| {
+        let p = p.parse::<f64>().ok().filter(|p| (0.0..=100.0).contains(p))?;
+        Some(((p * 1e4).round() as u32, ns(value)?.min(most)))
+    };
+    let known = Known::of(percentiles.iter().filter_map(point).chain([(0, least), (ALL, most)]));
+    let count = syncs["N"].as_u64().or(job["write"]["total_ios"].as_u64()).unwrap_or(0);
+    Ok((known, counted(count, &format!("syncs of job {}", job["jobname"]))))
+}
+
+/// The milliseconds with which a text begins.
+fn millis(text: &str) -> Option<u64> {
+    let number =
+        text.trim_start().split(|c: char| !(c.is_ascii_digit() || c == '.' || c == ',')).next()?;
+    nanoseconds(number.replace(',', ".").parse::<f64>().ok()? * 1e6)
+}
+
+fn ping(text: &str) -> Found {
+    let text = text.to_lowercase();
+    let reply = |line: &str| millis(line.split_once(" time=").or(line.split_once(" time<"))?.1);
+    let replies = text.lines().filter(|line| line.contains("ttl=") || line.contains("from "));
+    let trips: Vec<u64> = replies.filter(|line| !line.contains("dup!")).filter_map(reply).collect();
+    let share = text.split_once("% packet loss").or(text.split_once("% loss"));
+    let share = share.and_then(|(before, _)| before.rsplit([' ', '(']).next()?.parse::<f64>().ok());
+    let lost = share.filter(|share| *share > 0.0).map_or(String::new(), |share| {
+        format!("; {share} % were lost, which the profile leaves out")
+    });
+    if let Some(samples) = Samples::of(&trips) {
+        return Ok((samples.less(0), counted(samples.count(), "round trips") + &lost));
+    }
+    let summary = text.split_once("min/avg/max").and_then(|(_, rest)| rest.split_once('='));
+    let three = summary.and_then(|(_, figures)| {
+        figures.split('/').take(3).map(millis).collect::<Option<Vec<_>>>()
+    });
+    match three.as_deref() {
+        Some(&[least, mean, most]) => {
+            let told = format!("its summary alone, with the mean for the median{lost}");
+            Ok((Known::of([(0, least), (HALF, mean), (ALL, most)]), told))
+        }
+        _ if share == Some(100.0) => Err("no ping was answered".to_string()),
+        _ => Err("no round trip in it; run: LC_ALL=C ping -c 1000 -i 0.2 HOST".to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use host::unit::{Quantiles, parse_quantiles};
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn whole(known: &Known) -> Quantiles {
+        known.completed(&parse_quantiles("1ms..2ms").unwrap(), Tail::Factor)
+    }
+
+    /// Least, median and worst in microseconds.
+    fn micros(found: Found) -> [u64; 3] {
+        let all = whole(&found.unwrap().0);
+        [0, 500_000, 1_000_000].map(|p| all.at_ppm(p) / 1_000)
+    }
+
+    fn job(least: u64, median: u64, most: u64) -> Value {
+        let percentile = json!({"50.000000": median, "99.990000": most.saturating_add(90_000)});
+        let syncs = json!({"min": least, "max": most, "N": 9_000, "percentile": percentile});
+        json!({"jobname": "log", "error": 0, "sync": {"lat_ns": syncs}})
+    }
+
+    #[test]
+    fn the_slowest_job_that_syncs_counts() {
+        let jobs = [job(0, 0, 0), job(100_000, 2_000_000, 8_000_000), job(1, 2, 3)];
+        let text = format!("note: queue depth is capped\n{}\ndone", json!({"jobs": jobs}));
+        assert_eq!(micros(fio(&text)), [100, 2_000, 8_000]);
+        assert!(fio(&text[..90]).unwrap_err().contains("cut short"));
+    }
+
+    #[test]
+    fn another_job_is_told_the_right_one() {
+        let reads = json!({"global options": {"rw": "randread"}, "jobs": [job(0, 0, 0)]});
+        let why = fio(&reads.to_string()).unwrap_err();
+        assert!(
+            why.contains("(rw=randread) has timed no syncs") && why.contains("--fdatasync=1"),
+            "{why}"
+        );
+        assert!(fio("log: (g=0): rw=write").unwrap_err().contains("not what fio prints as JSON"));
+    }
+
+    #[test]
+    fn pings_of_several_systems_say_the_same() {
+        let lines = |line: &str| ["12", "10", "31"].map(|ms| line.replace('#', ms)).concat();
+        let texts = [
+            lines("64 bytes from a: icmp_seq=1 ttl=64 time=#.0 ms\n")
+                + "0% packet loss, time 2003ms",
+            lines("Reply from a: bytes=32 time=#ms TTL=57\r\n"),
+            "round-trip min/avg/max/stddev = 10.000/12.000/31.000/1.5 ms".to_string(),
+        ];
+        for text in texts {
+            assert_eq!(micros(ping(&text)), [10_000, 12_000, 31_000], "{text}");
+        }
+        assert!(
+            ping("ttl=1 time=1 ms\n3 received, 25% packet loss")
+                .unwrap()
+                .1
+                .contains("25 % were lost")
+        );
+        assert_eq!(ping("0 received, 100% packet loss").unwrap_err(), "no ping was answered");
+    }
+
+    proptest! {
+        #[test]
+        fn whatever_is_read_is_a_distribution(
+            text in "(ttl= time=|min/avg/max|% loss|[0-9]{1,19}|[=/., \n{é]){0,14}",
+            figures in [0u64..1 << 43, 0u64..1 << 43, 0u64..1 << 43],
+        ) {
+            let jobs = json!({"jobs": [job(figures[0], figures[1], figures[2])]}).to_string();
+            for (known, _) in [ping(&text), fio(&text), fio(&jobs)].into_iter().flatten() {
+                let way = whole(&known.one_way());
+                prop_assert!(way.at_ppm(1_000_000) <= whole(&known).at_ppm(1_000_000));
+            }
+        }
+    }
+}

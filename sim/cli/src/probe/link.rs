@@ -1,0 +1,162 @@
+//! Both ends of a link that is measured. A short frame is answered with a short frame, which gives round
+//! trips as TCP has them, retransmissions included; long frames are swallowed, which gives the bandwidth. The
+//! listener keeps nothing and answers no more than it is sent.
+//!
+//! Left out: authentication, and telling the two directions apart.
+
+use std::io;
+use std::net::{Ipv6Addr, TcpListener};
+use std::path::Path;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use host::real::Machine;
+use host::unit::{Rate, nanos};
+use host::{Addr, Chunks, Class, Conn, Host, Receiver, Sender, Style};
+
+use super::disk::{noise, speed};
+use crate::session::Failure;
+
+const PORT: u16 = 7411;
+const QUESTION: &[u8] = b"wavetank probe 1?";
+const ANSWER: &[u8] = b"wavetank probe 1!";
+const CLASS: Class = Class("probe");
+/// A long frame.
+const BULK: u64 = 256 << 10;
+/// How long a peer has for its first answer, and for later ones.
+const GREETING: Duration = Duration::from_secs(3);
+const SILENCE: Duration = Duration::from_secs(30);
+
+/// A host with the usual port unless it names one.
+fn address(typed: &str) -> Addr {
+    Addr(match typed.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
+        Ok(bare) => format!("[{bare}]:{PORT}"),
+        Err(_) if typed.contains(':') => typed.to_string(),
+        Err(_) => format!("{typed}:{PORT}"),
+    })
+}
+
+/// So many addresses of this machine's loopback at which nobody listens now.
+pub fn free_addresses(count: usize) -> io::Result<Vec<String>> {
+    let held: io::Result<Vec<_>> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
+    held?.iter().map(|held| Ok(held.local_addr()?.to_string())).collect()
+}
+
+/// The end that answers, as long as this value lives.
+pub struct Echo {
+    /// Where it listens.
+    pub address: Addr,
+    asked: mpsc::Receiver<()>,
+    _machine: Machine,
+}
+
+impl Echo {
+    /// Listens there.
+    pub fn at(typed: &str) -> Result<Echo, Failure> {
+        let address = address(typed);
+        let failed = |why: io::Error| Failure::io(Path::new("--listen"), &why);
+        let machine = Machine::diskless("echo")
+            .max_frame(BULK)
+            .max_connections(128)
+            .start()
+            .map_err(failed)?;
+        let ((listens, listening), (asks, asked)) = (mpsc::channel(), mpsc::sync_channel(1));
+        let (host, at) = (machine.host(), address.clone());
+        machine.host().thread("echo").spawn("accept", async move {
+            let listener = match host.net().listen(&at).await {
+                Ok(listener) => listener,
+                Err(why) => return drop(listens.send(why)),
+            };
+            drop(listens);
+            while let Ok(conn) = listener.accept().await {
+                host.thread("echo").spawn("answer", answer(host.clone(), conn, asks.clone()));
+            }
+        });
+        match listening.recv() {
+            Ok(why) => Err(failed(why)),
+            Err(_) => Ok(Echo { address, asked, _machine: machine }),
+        }
+    }
+
+    /// Returns when nobody has asked for so long.
+    pub fn until_idle(self, idle: Duration) {
+        // It looks seldom: a thread that each question woke would be in the measure.
+        while self.asked.recv_timeout(idle).is_ok() {
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+}
+
+async fn answer(host: Host, conn: Conn, asks: mpsc::SyncSender<()>) {
+    let (mut sender, mut receiver) = conn.split();
+    while let Some(Ok(Some(frame))) = host.clock().within(SILENCE, receiver.recv()).await {
+        if frame.len() == BULK {
+            continue;
+        }
+        if frame.to_bytes() != QUESTION || sender.try_send(CLASS, ANSWER.to_vec().into()).is_err() {
+            return;
+        }
+        let _ = asks.try_send(());
+    }
+}
+
+/// The end that asks.
+pub struct Link(Host, Sender, Receiver);
+
+impl Link {
+    /// To a peer that has answered once.
+    pub async fn to(host: Host, peer: &str) -> io::Result<Link> {
+        let greeted = async {
+            let (sender, receiver) =
+                host.net().dial(&address(peer), GREETING, Style::Stream).await?.split();
+            let mut link = Link(host, sender, receiver);
+            link.ask(GREETING).await.map(|_| link)
+        };
+        let hint = "does `wavetank probe --listen` run there, and is its port open?";
+        greeted.await.map_err(|why| io::Error::other(format!("{why}; {hint}")))
+    }
+
+    /// Nanoseconds of one round trip.
+    pub async fn round_trip(&mut self) -> io::Result<u64> {
+        self.ask(SILENCE).await
+    }
+
+    async fn ask(&mut self, within: Duration) -> io::Result<u64> {
+        let (Link(host, sender, receiver), begun) = (self, Instant::now());
+        let asked = async {
+            sender.send(CLASS, QUESTION.to_vec().into()).await?;
+            receiver.recv().await
+        };
+        let why = match host.clock().within(within, asked).await.transpose()? {
+            Some(Some(frame)) if frame.to_bytes() == ANSWER => return Ok(nanos(begun.elapsed())),
+            Some(Some(_)) => "it answers, but not as a probe does".to_string(),
+            Some(None) => "it has closed the connection".to_string(),
+            None => format!("no answer within {within:?}"),
+        };
+        Err(io::Error::other(why))
+    }
+
+    /// The speed at which so many bytes arrive, or those that leave within this time.
+    pub async fn bandwidth(&mut self, bytes: u64, time: Duration) -> io::Result<Rate> {
+        let frame = Chunks::from(noise(BULK));
+        let (begun, mut sent) = (Instant::now(), 0);
+        while sent == 0 || (sent + BULK <= bytes && begun.elapsed() < time) {
+            let taken = self.0.clock().within(SILENCE, self.1.send(CLASS, frame.clone())).await;
+            taken.ok_or(io::ErrorKind::TimedOut)??;
+            sent += BULK;
+        }
+        self.round_trip().await?;
+        Ok(speed(sent, begun))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_needs_no_port() {
+        let full = ["db1", "db1:9", "::1", "[::1]", "[::1]:9"].map(|typed| address(typed).0);
+        assert_eq!(full, ["db1:7411", "db1:9", "[::1]:7411", "[::1]:7411", "[::1]:9"]);
+    }
+}

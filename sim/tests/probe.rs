@@ -1,0 +1,111 @@
+//! `probe` on this machine's disk and loopback: what it writes is a machine that runs, nothing stays behind
+//! however it ends, and what cannot be measured or read is refused with its cause.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::program::{command, json, refused, root, run, scratch};
+
+pub fn is_empty(dir: &Path) -> bool {
+    fs::read_dir(dir).unwrap().next().is_none()
+}
+
+/// The program, once it has made this in its own folder within another.
+pub fn at_work(arguments: &[&str], dir: &Path, made: &str) -> Child {
+    let mut child = command(root(), arguments).arg(dir).stderr(Stdio::null()).spawn().unwrap();
+    while !dir.join(format!(".wavetank-measures-{}/{made}", child.id())).exists() {
+        assert_eq!(child.try_wait().unwrap(), None);
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    child
+}
+
+pub fn ended_by(mut child: Child, signal: Signal) -> Option<i32> {
+    kill_process(Pid::from_child(&child), signal).unwrap();
+    child.wait().unwrap().code()
+}
+
+#[test]
+fn a_disk_and_a_peer_become_a_machine_that_runs() {
+    let peer = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let mut listener =
+        command(root(), &["probe", "--listen", &peer]).stderr(Stdio::piped()).spawn().unwrap();
+    BufReader::new(listener.stderr.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+    let (dir, file) =
+        (scratch("probe-disk"), scratch("probe-out").join("mine.toml").display().to_string());
+    let line = format!(
+        "probe {} --peer {peer} --time 2s --bytes 2MB --value 50KB --out {file}",
+        dir.display()
+    );
+    let found = json(&line).remove(0);
+    ended_by(listener, Signal::TERM);
+    assert!(is_empty(&dir));
+    let syncs = found["measured"]["sync"]["samples"].as_u64().unwrap();
+    assert!((1..=20).contains(&syncs), "half of the bytes are for syncs: {syncs}");
+    for name in [
+        "disk_sync",
+        "disk_write_bandwidth",
+        "link_latency",
+        "link_bandwidth",
+        "timer_lateness",
+        "cores",
+    ] {
+        assert!(
+            found["constants"][name]["origin"].as_str().unwrap().starts_with("Measured on "),
+            "{name}"
+        );
+    }
+    let digest = |sets: &str| run(&format!("leader_crash --set count=50 {sets}"))["digest"].clone();
+    let mine = format!("profile={file}");
+    assert_eq!(digest(&mine), digest(&mine));
+    assert_ne!(digest(&mine), digest(""));
+}
+
+#[test]
+fn nothing_stays_after_a_signal_nor_for_long_after_a_kill() {
+    let dir = scratch("probe-signal");
+    let probe = || at_work(&["probe", "--bytes", "2MB"], &dir, "0/log");
+    ended_by(probe(), Signal::KILL);
+    assert!(!is_empty(&dir));
+    assert_eq!(ended_by(probe(), Signal::INT), Some(130));
+    assert!(is_empty(&dir));
+}
+
+#[test]
+fn what_cannot_be_measured_is_refused_with_its_cause() {
+    let folder = scratch("probe-wrong");
+    let (dir, mute) = (folder.to_str().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    refused(&["probe"], 64, "name a folder");
+    refused(&["probe", dir, "--bytes", "900000GB"], 74, "no room");
+    refused(&["probe", &format!("{dir}/none")], 74, "No such file");
+    refused(
+        &["probe", dir, "--peer", &mute.local_addr().unwrap().to_string()],
+        74,
+        "probe --listen",
+    );
+    refused(&["probe", "--fio", "README.md"], 65, "--fdatasync=1");
+    assert!(is_empty(&folder));
+}
+
+#[test]
+fn numbers_from_elsewhere_are_taken_as_they_were_saved() {
+    let file = scratch("probe-ping").join("ping.txt");
+    let text = "\u{feff}Reply from db2: bytes=32 time=30ms TTL=57\r\n";
+    fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    let found =
+        json(&format!("probe --ping {} --fsync p50=2ms,p99=40ms", file.display())).remove(0);
+    assert!(
+        found["constants"]["link_latency"]["value"].as_str().unwrap().contains("p50 15ms"),
+        "{found}"
+    );
+    assert!(
+        found["stands_out"][0].as_str().unwrap().starts_with("Syncs of 40 ms at p99"),
+        "{found}"
+    );
+}
