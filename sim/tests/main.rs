@@ -47,5 +47,6 @@ mod study;
 mod tank;
 mod tidy;
 mod transcripts;
+mod tune;
 mod verdicts;
 mod verify;

@@ -205,6 +205,7 @@ fn every_printed_command_runs() {
         let less: &[&str] = match words[0].as_str() {
             "plants" => &["--seeds", "0..20", "--budget", "1ns"],
             "calibrate" => &["--rounds", "3"],
+            "tune" => &["--seeds", "0..2"],
             _ => &[],
         };
         words.extend(less.iter().map(|word| (*word).to_string()));

@@ -65,6 +65,8 @@ pub enum Command {
     Judge(crate::judge::Judge),
     /// Measure a disk, links to peers and timers, and write a profile of them.
     Probe(crate::probe::Args),
+    /// Which heartbeat and election time-out hold on your machines, and at what price.
+    Tune(crate::tune::Args),
     /// Ask a scenario one question under many settings: a table, a recommendation, a map.
     Study(crate::study::Args),
     /// What a report says beside what scenarios come to, row by row.

@@ -68,6 +68,7 @@ mod table;
 mod tally;
 mod terminal;
 mod tour;
+mod tune;
 mod update_results;
 mod verify;
 mod witness;
@@ -123,6 +124,7 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Failure> {
         Command::Reproduce(args) => reproduce::reproduce(session, &args),
         Command::UpdateResults(args) => update_results::update_results(session, &args),
         Command::Probe(args) => probe::probe(session, &args),
+        Command::Tune(args) => tune::tune(session, &args),
         Command::Calibrate(args) => calibrate::calibrate(session, &args),
         Command::Man(man) => {
             let command = Arguments::command().about(help::ABOUT).after_help(help::CODES);

@@ -1,0 +1,141 @@
+//! `tune`: which heartbeat and election time-out hold on somebody's machines. Settings *hold* if neither the
+//! machine's own tails nor any of some troubles (`trouble`) cost the leader in any seed; of those that hold,
+//! the ones with the shortest time without a leader after a crash are recommended. A case becomes ordinary
+//! scenarios and studies in a folder (`case`, `trial`), `search` decides which cells they have, and `page`
+//! speaks in the words of one of the `systems`.
+//!
+//! It goes in rounds of more and more seeds, until its time is over; the last whole round is the answer. That
+//! depends on its seeds alone, which the page names. Runs are kept, so typed again it gets further.
+//!
+//! Left out: snapshots and all else that a node does besides writing; `study --vary` asks about those.
+
+mod case;
+mod page;
+mod search;
+pub mod systems;
+mod trial;
+mod trouble;
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use kernel::outcome::exit;
+
+use crate::args::{Format, seeds, setting};
+use crate::interrupt::Interrupt;
+use crate::ledger::sum;
+use crate::machine::MachineArgs;
+use crate::machine::load::{Load, has_node, time_within};
+use crate::progress::meanwhile;
+use crate::session::{Failure, Session, writable};
+use crate::terminal::{Paint, err, out};
+
+use case::Case;
+use page::Page;
+use systems::System;
+use trial::{Bench, Halt};
+use trouble::Trouble;
+
+/// Seeds of each round.
+const ROUNDS: [u64; 6] = [4, 12, 24, 40, 64, 100];
+
+/// `tune`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Without --profile the machine is ssd_lan. Exit code 5: no settings hold.")]
+pub struct Args {
+    #[command(flatten)]
+    pub machine: MachineArgs,
+    #[command(flatten)]
+    pub load: Load,
+    /// In whose settings to speak: store (ours), etcd, consul, nomad, kraft, tikv.
+    #[arg(long = "for", value_name = "SYSTEM", default_value = "store", value_parser = systems::named)]
+    pub system: &'static System,
+    /// Today's settings: `heartbeat=100ms,election=1s`, or the system's own [default: its defaults].
+    #[arg(long, value_name = "KEY=VALUE,...", value_parser = setting, value_delimiter = ',')]
+    pub now: Vec<(String, String)>,
+    /// What the leader is to live through: `disk_stall 1s`, `pause 500ms 4/month`, `link_slow 2s adds=300ms`.
+    #[arg(long, value_name = "FAULT TIME", value_parser = Trouble::parse)]
+    pub survive: Vec<Trouble>,
+    /// Refine the answer for so long, 1s to 1h; a first one is waited for.
+    #[arg(long, value_name = "TIME", default_value = "55s", value_parser = time_within::<1_000, 3_600_000>)]
+    pub time: Duration,
+    /// Exactly these seeds, however long they take: the same page every time.
+    #[arg(long, value_name = "A..B", value_parser = seeds, conflicts_with = "time")]
+    pub seeds: Option<Range<u64>>,
+    /// Worker processes [default: one for each core].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub jobs: Option<u16>,
+    /// Where scenarios, studies and runs are kept [default: below target/, or ~/.local/state/wavetank].
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
+    /// Write the answer as a page to look at: one file that needs no network.
+    #[arg(long, value_name = "FILE.html")]
+    pub report: Option<PathBuf>,
+    /// For people or machines.
+    #[arg(long, value_enum, default_value = "human")]
+    pub format: Format,
+}
+
+/// Searches, and prints what it came to.
+pub fn tune(session: &Session, args: &Args) -> Result<i32, Failure> {
+    has_node(session)?;
+    args.report.as_deref().map_or(Ok(()), writable)?;
+    let today = args.system.today(&args.now)?;
+    let machine = args.machine.constants(session)?;
+    let case =
+        Case { system: args.system, machine, load: args.load, survive: args.survive.clone() };
+    case.check().map_err(Failure::usage)?;
+    if args.seeds.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
+        return Err(Failure::usage("--seeds: 100000 at most"));
+    }
+    let name =
+        format!("{}-{}", args.system.word, &sum(format!("{:?}", case.files()).as_bytes())[..8]);
+    let dir = args.out.clone().unwrap_or_else(|| session.state("tune").join(name));
+    let rounds =
+        args.seeds.clone().map_or_else(|| ROUNDS.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
+    let interrupt = Interrupt::listen()?;
+    interrupt.farewell("interrupted; type it again to go on\n");
+    let (begun, stop, mut latest) = (Instant::now(), AtomicBool::new(false), None);
+    for seeds in rounds {
+        let answered = latest.is_some();
+        let over =
+            || interrupt.stop().load(Ordering::SeqCst) || (answered && begun.elapsed() > args.time);
+        if over() {
+            break;
+        }
+        let bench = Bench { session, dir: dir.clone(), seeds, jobs: args.jobs, stop: &stop };
+        let watch = || _ = stop.fetch_or(over(), Ordering::SeqCst);
+        match meanwhile(watch, || search::answer(&bench, &case, today)) {
+            Ok(answer) => {
+                err(&format!(
+                    "{:>3} s  {}\n",
+                    begun.elapsed().as_secs(),
+                    page::line(&case, &answer)
+                ));
+                latest = Some(answer);
+            }
+            Err(Halt::Stopped) => break,
+            Err(Halt::Failed(failure)) => return Err(failure),
+        }
+    }
+    let interrupted = interrupt.came();
+    if interrupted {
+        err("interrupted; type it again to go on\n");
+    }
+    let Some(answer) = &latest else { return Ok(exit::INTERRUPTED) };
+    let page = Page { args, case: &case, answer, dir: &dir, program: session.registry.program() };
+    if let Some(path) = &args.report {
+        page.layout().write(path)?;
+    }
+    out(&match args.format {
+        Format::Human => page.layout().text(Paint::stdout()),
+        Format::Json => format!("{}\n", page.json()),
+    });
+    Ok(match answer.best() {
+        _ if interrupted => exit::INTERRUPTED,
+        Some(_) => exit::OK,
+        None => exit::NOT_SHOWN,
+    })
+}

@@ -1,0 +1,340 @@
+//! What `tune` says, for people and as JSON. A figure that the system's own code would make another is not
+//! printed: what its source says stands there. Whatever does not hold comes with a seed that shows it.
+//!
+//! Nothing here depends on wall clocks, so the same seeds give the same page.
+
+use std::path::Path;
+
+use host::unit::{show, show_span};
+use kernel::study::column::figure;
+use kernel::study::statistics::{INTERVAL_SEEDS, Summary};
+use serde_json::{Value, json};
+
+use super::Args;
+use super::case::{Case, KEYS, Test};
+use super::search::{Answer, waited_ms};
+use super::systems::Timing;
+use super::trial::{Met, Price};
+use crate::args::quoted;
+use crate::layout::{Layout, Part};
+use crate::machine::about;
+use crate::plane::{Plane, Spot};
+use crate::table::row;
+use crate::words::head;
+
+const NO_LEADER: &str = "no leader after a crash, s";
+const NEEDLESS: &str = "needless elections a month";
+
+/// An answer, ready to be shown.
+pub struct Page<'a> {
+    /// What was typed.
+    pub args: &'a Args,
+    /// What was asked about.
+    pub case: &'a Case,
+    /// What it came to.
+    pub answer: &'a Answer,
+    /// Where its scenarios are.
+    pub dir: &'a Path,
+    /// How this program is called.
+    pub program: &'a str,
+}
+
+/// A round in one line.
+pub fn line(case: &Case, answer: &Answer) -> String {
+    let told = answer.best().map_or("nothing holds".to_string(), |best| {
+        (case.system.settings)(best.timing).replace('\n', "  ")
+    });
+    format!("seeds {:?}: {told}", answer.seeds)
+}
+
+fn interval(summary: Option<&Summary>, scale: f64) -> String {
+    let Some(s) = summary else { return "-".to_string() };
+    let [mean, low, high] = [s.mean, s.ci[0], s.ci[1]].map(|n| figure(n / scale));
+    if low == high || s.seeds < INTERVAL_SEEDS { mean } else { format!("{mean} [{low}, {high}]") }
+}
+
+impl Page<'_> {
+    /// For people.
+    pub fn layout(&self) -> Layout {
+        let Page { case, answer, .. } = self;
+        let mut page = Layout::new(&format!("tune for {}", case.system.word));
+        page.lead(&format!("{}, --seeds {:?}", case.load.about(), answer.seeds));
+        page.lead(&format!("{}: {}", self.args.machine.name(), about(&case.machine.hardware)));
+        page.section(const { head("recommended") }, self.recommended());
+        page.section(const { head("price") }, self.prices());
+        page.section(const { head("troubles") }, self.troubles());
+        let marks = "> recommended, t today, o holds, x does not, * does not but is on the front"
+            .to_string();
+        page.section(const { head("front") }, [Part::Plane(self.plane()), Part::Legend(marks)]);
+        let moves = answer.moves.iter().map(|(change, price)| (change.clone(), price.as_ref()));
+        let moves = answer.best().map(|_| Part::Table(self.rows(moves), 1));
+        page.section(const { head("what would move it") }, moves);
+        page.section(const { head("advice") }, self.advice());
+        page.section(
+            const { head("what differs") },
+            case.system.differs.iter().map(|said| Part::Text((*said).to_string())),
+        );
+        let all = answer.prices.iter().map(|price| (self.marks(price), Some(price)));
+        page.section(const { head("cells") }, [Part::Table(self.rows(all), 1).on_pages()]);
+        page
+    }
+
+    fn recommended(&self) -> Vec<Part> {
+        let (system, today) = (self.case.system, self.answer.price(self.answer.today));
+        let Some(best) = self.answer.best() else {
+            let longest = self.answer.prices.last().unwrap_or(today);
+            let mut parts =
+                vec![Part::Text("Nothing: no time-out that was tried holds.".to_string())];
+            parts.extend(self.why_not("The longest", longest));
+            return parts;
+        };
+        let mut parts = vec![Part::Typed((system.settings)(best.timing))];
+        parts.push(Part::Text(
+            "The quickest after a crash of the settings that kept their leader through the \
+             troubles below, in every seed. There is no margin beyond those: name worse ones with \
+             --survive."
+                .to_string(),
+        ));
+        if best.timing == today.timing {
+            parts.push(Part::Text("That is today's setting: keep it.".to_string()));
+        } else if today.holds() {
+            parts.push(Part::Text(
+                "Today's setting holds too: change it only if a crash costs you too much.".into(),
+            ));
+        }
+        parts.extend(self.why_not("Today's setting", today));
+        let rate = self.case.clients().rate;
+        if !best.keeps_up {
+            parts.push(Part::Text(format!(
+                "This cluster does not keep up with {rate} writes a second, whatever its time-outs."
+            )));
+        } else if rate < self.case.load.rate {
+            parts.push(Part::Text(format!(
+                "Only {rate} writes a second were run: no more can be under way at once."
+            )));
+        }
+        parts
+    }
+
+    /// What cost these settings their leader most often, and the first seed of it.
+    fn witness(&self, price: &Price) -> Option<(String, String)> {
+        let tests = self.case.tests();
+        let (test, met) = tests.iter().zip(&price.met).max_by_key(|(_, met)| met.lost.len())?;
+        let what = match test {
+            Test::Trouble(_, trouble) => format!("to {trouble}"),
+            _ => "without any trouble".to_string(),
+        };
+        Some((what, self.again(test, price.timing, *met.lost.first()?)))
+    }
+
+    fn why_not(&self, who: &str, price: &Price) -> Vec<Part> {
+        let told = |(what, again)| {
+            vec![Part::Text(format!("{who} loses its leader {what}:")), Part::Typed(again)]
+        };
+        self.witness(price).map_or(Vec::new(), told)
+    }
+
+    fn again(&self, test: &Test, timing: Timing, seed: u64) -> String {
+        let file = crate::storm::relative(&self.dir.join(format!("{}.toml", test.name())));
+        let sets = KEYS.iter().zip(self.case.cell(test, timing));
+        let sets: Vec<String> = sets.map(|(key, value)| format!("{key}={value}")).collect();
+        format!("{} run {} --seed {seed} --set {}", self.program, quoted(&file), sets.join(" "))
+    }
+
+    /// A table of settings with their prices; columns without a number are left out.
+    fn rows<'p>(&self, all: impl Iterator<Item = (String, Option<&'p Price>)>) -> Vec<Vec<String>> {
+        let system = self.case.system;
+        let line = |name: String, knobs: Vec<String>, figures: [String; 3]| {
+            let shown = [system.no_leader.is_none(), true, system.writes.is_none()];
+            let figures = figures.into_iter().zip(shown).filter(|(_, shown)| *shown);
+            [name].into_iter().chain(knobs).chain(figures.map(|(text, _)| text)).collect()
+        };
+        let names = (system.knobs)(system.usual).into_iter().map(|(name, _)| name.to_string());
+        let head = line(
+            String::new(),
+            names.collect(),
+            ["no leader s", "needless /month", "write p99 ms"].map(String::from),
+        );
+        let one = |(name, price): (String, Option<&Price>)| {
+            let Some(price) = price else {
+                let none =
+                    (system.knobs)(system.usual).iter().map(|_| "none".to_string()).collect();
+                return line(name, none, ["-"; 3].map(String::from));
+            };
+            let writes = if price.keeps_up {
+                interval(price.write_p99.as_ref(), 1.0)
+            } else {
+                "falls behind".into()
+            };
+            let figures = [
+                interval(price.no_leader.as_ref(), 1e3),
+                interval(Some(&price.needless), 1.0),
+                writes,
+            ];
+            line(
+                name,
+                (system.knobs)(price.timing).into_iter().map(|(_, value)| value).collect(),
+                figures,
+            )
+        };
+        [head].into_iter().chain(all.map(one)).collect()
+    }
+
+    /// Recommended, today's and advised settings, as far as there are any.
+    fn named(&self) -> Vec<(&'static str, &Price)> {
+        let Answer { today, advice, .. } = self.answer;
+        let now = if self.args.now.is_empty() { "today (default)" } else { "today" };
+        let all = [
+            ("recommended", self.answer.best().map(|best| best.timing)),
+            (now, Some(*today)),
+            ("advised", advice.timing),
+        ];
+        all.into_iter()
+            .filter_map(|(name, timing)| Some((name, self.answer.price(timing?))))
+            .collect()
+    }
+
+    /// What the seeds cannot tell from no needless election at all, with 95 % confidence.
+    fn unseen_monthly(&self) -> f64 {
+        let share =
+            1.0 - 0.05f64.powf(1.0 / (self.answer.seeds.end - self.answer.seeds.start) as f64);
+        share * self.case.troubles().iter().map(|trouble| trouble.monthly).sum::<f64>()
+    }
+
+    fn prices(&self) -> Vec<Part> {
+        let named = self.named().into_iter().map(|(name, price)| (name.to_string(), Some(price)));
+        let told = format!(
+            "Means with 95 % intervals. No leader: after a crash. Needless elections: from these \
+             troubles at these rates; a 0 of so many seeds is less than {}. Clients are a round \
+             trip away.",
+            figure(self.unseen_monthly())
+        );
+        let withheld = [self.case.system.no_leader, self.case.system.writes].into_iter().flatten();
+        [Part::Table(self.rows(named), 1), Part::Text(told)]
+            .into_iter()
+            .chain(withheld.map(|why| Part::Text(why.to_string())))
+            .collect()
+    }
+
+    fn troubles(&self) -> Vec<Part> {
+        let named = self.named();
+        let mut rows = vec![row(["", "because", "a month"])];
+        rows[0].extend(named.iter().map(|(name, _)| (*name).to_string()));
+        for (at, test) in self.case.tests().iter().enumerate() {
+            let Test::Trouble(_, trouble) = test else { continue };
+            let did = |Met { lost, no_ack }: &Met| {
+                format!(
+                    "{} ({} s)",
+                    lost.len(),
+                    no_ack.as_ref().map_or("-".into(), |s| format!("{:.2}", s.mean / 1e3))
+                )
+            };
+            let mut line = row([&trouble.to_string(), trouble.why, &figure(trouble.monthly)]);
+            line.extend(named.iter().map(|(_, price)| did(&price.met[at])));
+            rows.push(line);
+        }
+        let told = "Seeds in which the leader was lost, and how long no write was answered. How \
+                    often a trouble comes is assumed unless you say it: --survive 'disk_stall 1s \
+                    4/month'.";
+        vec![Part::Table(rows, 2), Part::Text(told.to_string())]
+    }
+
+    fn marks(&self, price: &Price) -> String {
+        let marks = [
+            (self.answer.best().is_some_and(|best| best.timing == price.timing), '>'),
+            (price.timing == self.answer.today, 't'),
+            (self.answer.is_on_front(price), '*'),
+            (!price.holds(), 'x'),
+        ];
+        marks.iter().filter(|mark| mark.0).map(|mark| mark.1).collect()
+    }
+
+    fn plane(&self) -> Plane {
+        let spot = |price: &Price| Spot {
+            x: waited_ms(price).map(|ms| ms / 1e3),
+            y: [price.needless.mean, price.needless.ci[0], price.needless.ci[1]],
+            marks: self.marks(price),
+            name: (self.case.system.settings)(price.timing),
+        };
+        let across = if self.case.system.no_leader.is_none() { NO_LEADER } else { "time-out, s" };
+        Plane {
+            names: [across, NEEDLESS].map(String::from),
+            spots: self.answer.prices.iter().map(spot).collect(),
+        }
+    }
+
+    fn advice(&self) -> Vec<Part> {
+        let mut parts = vec![Part::Text(self.answer.advice.text.clone())];
+        let Some(advised) = self.answer.advice.timing.map(|timing| self.answer.price(timing))
+        else {
+            return parts;
+        };
+        let Some(best) = self.answer.best().filter(|_| advised.holds()) else {
+            parts.extend(self.why_not("Here that is too little. It", advised));
+            return parts;
+        };
+        match best.no_leader.as_ref().zip(advised.no_leader.as_ref()) {
+            Some((ours, theirs)) if best.timing.election.min < advised.timing.election.min => {
+                let more = figure((theirs.mean - ours.mean) / 1e3);
+                parts.push(Part::Text(format!(
+                    "Agreed: that holds. Its margin costs {more} s more after each crash, as here:"
+                )));
+                parts.push(Part::Typed(self.again(
+                    &Test::Crash,
+                    advised.timing,
+                    self.answer.seeds.start,
+                )));
+            }
+            _ => parts.push(Part::Text("Agreed: that holds.".to_string())),
+        }
+        parts
+    }
+
+    fn price_json(&self, price: &Price) -> Value {
+        let summary =
+            |s: &Summary| json!({"mean": s.mean, "ci": s.ci, "max": s.max, "seeds": s.seeds});
+        let tests = self.case.tests().into_iter().zip(&price.met);
+        let lost = tests
+            .filter(|(_, met)| !met.lost.is_empty())
+            .map(|(test, met)| (test.name(), json!(met.lost)));
+        json!({
+            "settings": (self.case.system.settings)(price.timing),
+            "heartbeat": show(price.timing.heartbeat),
+            "election_timeout": show_span(price.timing.election),
+            "holds": price.holds(),
+            "keeps_up": price.keeps_up,
+            "no_leader_ms": price.no_leader.as_ref().map(summary),
+            "needless_per_month": summary(&price.needless),
+            "write_p99_ms": price.write_p99.as_ref().map(summary),
+            "lost": lost.collect::<serde_json::Map<_, _>>(),
+            "again": self.witness(price).map(|(_, again)| again),
+        })
+    }
+
+    /// For machines.
+    pub fn json(&self) -> Value {
+        let (answer, system, of) = (self.answer, self.case.system, |price| self.price_json(price));
+        let troubles = self.case.troubles();
+        let troubles = troubles
+            .iter()
+            .map(|t| json!({"trouble": t.to_string(), "per_month": t.monthly, "why": t.why}));
+        let moves = answer.moves.iter().map(
+            |(change, price)| json!({"change": change, "recommended": price.as_ref().map(of)}),
+        );
+        let differs = system.differs.iter().chain(&system.no_leader).chain(&system.writes);
+        json!({
+            "system": system.word,
+            "seeds": format!("{:?}", answer.seeds),
+            "rate": self.case.clients().rate,
+            "recommended": answer.best().map(of),
+            "today": of(answer.price(answer.today)),
+            "advised": answer.advice.timing.map(|timing| of(answer.price(timing))),
+            "advice": answer.advice.text,
+            "unseen_per_month": self.unseen_monthly(),
+            "troubles": troubles.collect::<Vec<_>>(),
+            "cells": answer.prices.iter().map(of).collect::<Vec<_>>(),
+            "moves": moves.collect::<Vec<_>>(),
+            "differs": differs.collect::<Vec<_>>(),
+        })
+    }
+}

@@ -1,0 +1,259 @@
+//! What some settings come to in a case: each of its scenarios becomes a study whose cells are those
+//! settings, and what their seeds measured becomes a price. A run that has no clean end, for nobody was ever
+//! elected, counts as one that cost the leader.
+//!
+//! Calm runs are long and alike, so they get an eighth of the seeds.
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+
+use kernel::outcome::exit;
+use kernel::study::advice::Cell;
+use kernel::study::statistics::Summary;
+
+use super::case::{Case, KEYS, Test};
+use super::systems::Timing;
+use super::trouble::{DAYS, Trouble};
+use crate::session::{Failure, Session, write_whole};
+use crate::study;
+
+/// What is measured, in the order of `MEASURES`.
+#[derive(Clone, Copy)]
+enum Column {
+    Changes,
+    Needless,
+    NoLeader,
+    NoAck,
+    Acks,
+    WriteMean,
+    WriteP99,
+}
+
+const MEASURES: &str = r#"
+[measures]
+leader_changes = "leader_changes / hour"
+needless_elections = "needless_elections / hour"
+no_leader = "no_leader_max"
+no_ack = "no_ack_max"
+acks = "acks"
+write_mean = "write_mean"
+write_p99 = "write_p99"
+"#;
+
+/// Why there is no answer.
+pub enum Halt {
+    /// Time is over, or a signal came.
+    Stopped,
+    /// Something is wrong.
+    Failed(Failure),
+}
+
+impl From<Failure> for Halt {
+    fn from(failure: Failure) -> Halt {
+        Halt::Failed(failure)
+    }
+}
+
+/// What a trouble did.
+#[derive(Clone, Debug)]
+pub struct Met {
+    /// Seeds in which it cost the leader.
+    pub lost: Vec<u64>,
+    /// How long no write was acknowledged, ms.
+    pub no_ack: Option<Summary>,
+}
+
+/// What settings cost.
+#[derive(Clone, Debug)]
+pub struct Price {
+    /// Which.
+    pub timing: Timing,
+    /// Time without a leader after a crash, ms.
+    pub no_leader: Option<Summary>,
+    /// Needless elections in a month.
+    pub needless: Summary,
+    /// Of calm runs, ms.
+    pub write_p99: Option<Summary>,
+    /// Whether writes were answered as fast as they were to come.
+    pub keeps_up: bool,
+    /// Test by test; a crash costs the leader and is not counted.
+    pub met: Vec<Met>,
+}
+
+impl Price {
+    /// Whether nothing cost the leader in any seed.
+    pub fn holds(&self) -> bool {
+        self.met.iter().all(|met| met.lost.is_empty())
+    }
+}
+
+/// Where and how trials are run.
+#[derive(Clone)]
+pub struct Bench<'a> {
+    /// All words.
+    pub session: &'a Session,
+    /// The folder of one case.
+    pub dir: PathBuf,
+    /// The seeds.
+    pub seeds: Range<u64>,
+    /// Worker processes.
+    pub jobs: Option<u16>,
+    /// Set when no more runs are to begin.
+    pub stop: &'a AtomicBool,
+}
+
+impl Bench<'_> {
+    /// Writes the files of a case, and refuses a trouble that is no fault.
+    pub fn prepare(&self, case: &Case) -> Result<(), Failure> {
+        std::fs::create_dir_all(&self.dir).map_err(|why| Failure::io(&self.dir, &why))?;
+        let file = |name: &str| self.dir.join(format!("{name}.toml"));
+        for (name, text) in case.files() {
+            write_whole(&file(&name), &text)?;
+        }
+        for test in case.tests() {
+            let Test::Trouble(_, trouble) = &test else { continue };
+            if let Err(why) = self.session.scenario(&file(&test.name()).to_string_lossy(), &[]) {
+                let why = why.text.split_once("fault.0.").map_or(&*why.text, |(_, why)| why);
+                return Err(Failure::usage(format!("--survive '{trouble}': {why}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// The first so many seeds.
+    fn first(&self, count: u64) -> Range<u64> {
+        self.seeds.start..self.seeds.end.min(self.seeds.start.saturating_add(count))
+    }
+
+    /// The seeds under which something is tried.
+    fn seeds_of(&self, test: &Test) -> Range<u64> {
+        match test {
+            Test::Calm => self.first((self.seeds.end - self.seeds.start).div_ceil(8)),
+            _ => self.seeds.clone(),
+        }
+    }
+
+    fn run(
+        &self,
+        case: &Case,
+        test: &Test,
+        timings: &[Timing],
+        seeds: Range<u64>,
+    ) -> Result<Vec<Cell>, Halt> {
+        let name = test.name();
+        let mut text = format!(
+            "title = \"Time-outs in {name}\"\nscenario = \"{name}.toml\"\nseeds = \"{seeds:?}\"\n{MEASURES}"
+        );
+        text.extend(KEYS.map(|key| format!("\n[[param]]\nname = \"{key}\"\nkeys = [\"{key}\"]\n")));
+        for timing in timings {
+            text += "\n[[cell]]\n";
+            text.extend(
+                KEYS.iter()
+                    .zip(case.cell(test, *timing))
+                    .map(|(key, value)| format!("{key} = \"{value}\"\n")),
+            );
+        }
+        let file = self.dir.join(format!("{name}_study.toml"));
+        write_whole(&file, &text)?;
+        let finished =
+            study::answer(self.session, &file, self.jobs, self.stop)?.ok_or(Halt::Stopped)?;
+        if finished.code != exit::OK {
+            let (program, file) =
+                (self.session.registry.program(), crate::quoted(&file.to_string_lossy()));
+            let text = format!("runs failed; to see which: {program} study {file}");
+            return Err(Failure { code: finished.code, text }.into());
+        }
+        Ok(finished.table.cells)
+    }
+
+    /// Whether settings hold in the first so many seeds. It ends with the first test that says no, and tries
+    /// the longest trouble first.
+    pub fn holds(&self, case: &Case, timing: Timing, seeds: u64) -> Result<bool, Halt> {
+        let (mut tests, few) = (case.tests(), Bench { seeds: self.first(seeds), ..self.clone() });
+        tests.retain(|test| !matches!(test, Test::Crash));
+        tests.sort_by_key(
+            |test| if let Test::Trouble(_, one) = test { Some(one.lasts) } else { None },
+        );
+        for test in tests.iter().rev() {
+            if !self.lost(&self.run(case, test, &[timing], few.seeds_of(test))?[0]).is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The seeds of a cell in which a leader that lived was lost, or none was found.
+    fn lost(&self, cell: &Cell) -> Vec<u64> {
+        let any =
+            |column: Column, at: usize| cell.values[column as usize][at].is_some_and(|n| n > 0.0);
+        let lost = |at: &usize| {
+            any(Column::Changes, *at) || any(Column::Needless, *at) || !any(Column::Acks, *at)
+        };
+        (0..cell.values[0].len()).filter(lost).map(|at| self.seeds.start + at as u64).collect()
+    }
+
+    /// The price of each of these settings.
+    pub fn prices(&self, case: &Case, timings: &[Timing]) -> Result<Vec<Price>, Halt> {
+        let tests = case.tests();
+        let run = |test| self.run(case, test, timings, self.seeds_of(test));
+        let tables = tests.iter().map(run).collect::<Result<Vec<_>, Halt>>()?;
+        let summary = |cell: &Cell, column: Column| cell.summaries[column as usize].clone();
+        let price = |(at, timing): (usize, &Timing)| {
+            let (calm, crash) = (&tables[0][at], &tables[1][at]);
+            let met = |(test, cells): (&Test, &Vec<Cell>)| Met {
+                lost: if matches!(test, Test::Crash) { Vec::new() } else { self.lost(&cells[at]) },
+                no_ack: summary(&cells[at], Column::NoAck),
+            };
+            let met: Vec<Met> = tests.iter().zip(&tables).map(met).collect();
+            let hourly =
+                [Column::Changes, Column::Needless].map(|c| calm.mean(c as usize).unwrap_or(0.0));
+            // Where there was no leader to kill, nothing was measured.
+            let outages =
+                crash.values[Column::NoLeader as usize].iter().flatten().filter(|ms| **ms > 0.0);
+            let pace_ms = case.clients().pace.as_secs_f64() * 1e3;
+            Price {
+                timing: *timing,
+                no_leader: Summary::of(&outages.copied().collect::<Vec<_>>())
+                    .filter(|_| case.system.no_leader.is_none()),
+                needless: monthly(
+                    &self.seeds,
+                    hourly[0].max(hourly[1]),
+                    &case.troubles(),
+                    &met[2..],
+                ),
+                write_p99: summary(calm, Column::WriteP99).filter(|_| case.system.writes.is_none()),
+                keeps_up: calm
+                    .mean(Column::WriteMean as usize)
+                    .is_some_and(|ms| ms < 0.9 * pace_ms),
+                met,
+            }
+        };
+        Ok(timings.iter().enumerate().map(price).collect())
+    }
+}
+
+/// Needless elections in a month, seed by seed: those of calm hours, and one each time a trouble comes that
+/// cost the leader in that seed.
+fn monthly(seeds: &Range<u64>, calm_hourly: f64, troubles: &[Trouble], met: &[Met]) -> Summary {
+    let of_seed = |seed: u64| {
+        let lost =
+            troubles.iter().zip(met).filter(|(_, met)| met.lost.binary_search(&seed).is_ok());
+        lost.fold(calm_hourly * 24.0 * DAYS, |sum, (trouble, _)| sum + trouble.monthly)
+    };
+    Summary::of(&seeds.clone().map(of_seed).collect::<Vec<_>>()).expect("there is a seed")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_month_has_each_trouble_as_often_as_it_comes_and_wins() {
+        let troubles =
+            ["pause 1s 8/month", "disk_stall 1s"].map(|text| Trouble::parse(text).unwrap());
+        let met = [vec![5], vec![5, 6]].map(|lost| Met { lost, no_ack: None });
+        assert_eq!(monthly(&(4..8), 0.0, &troubles, &met).mean, 8.0 / 4.0 + 30.0 / 2.0);
+        assert_eq!(monthly(&(0..1), 0.5, &troubles, &met).mean, 360.0);
+    }
+}

@@ -1,0 +1,80 @@
+//! `tune`: its page is golden, its answer follows from what was asked, the seed that it names shows what it
+//! says, and a system gets no number that is not its own.
+
+use serde_json::Value;
+
+use crate::program::{command, golden, json_lines, refused, run, scratch, wavetank};
+
+/// Exit code and answer of a small question.
+fn tuned(name: &str, more: &[&str]) -> (Option<i32>, Value) {
+    let out = scratch(name).display().to_string();
+    let output = wavetank(
+        &[&["tune", "--seeds=0..6", "--rate=20/s", "--format=json", "--out", &out], more].concat(),
+    );
+    (output.status.code(), json_lines(&output.stdout).pop().unwrap_or_else(|| panic!("{output:?}")))
+}
+
+#[test]
+fn the_page_is_golden() {
+    let line = ["tune", "--for=etcd", "--rtt=10ms", "--rate=20/s", "--seeds=0..6", "--out=mine"];
+    let output = command(&scratch("tune-golden"), &line).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let program = env!("CARGO_BIN_EXE_wavetank");
+    golden(
+        "tune.txt",
+        &String::from_utf8(output.stdout).unwrap().replace(program, "cargo wavetank"),
+    );
+}
+
+#[test]
+fn a_stall_that_is_to_be_survived_moves_the_answer_and_its_seed_shows_why() {
+    let (code, said) = tuned("tune-stall", &["--for=etcd", "--survive=disk_stall 2500ms 4/month"]);
+    assert_eq!(code, Some(0));
+    let (best, today) = (&said["recommended"], &said["today"]);
+    assert!(best["settings"].as_str().unwrap().ends_with("--election-timeout=3000"), "{best}");
+    // It outlasts any time-out that etcd draws by default.
+    assert_eq!(today["needless_per_month"]["mean"], 4.0);
+    let again = run(today["again"].as_str().unwrap().split_once(" run ").unwrap().1);
+    assert_eq!(again["measures"]["leader_changes"].as_f64(), Some(1.0));
+}
+
+#[test]
+fn consul_sits_a_stall_out_and_gets_no_number_that_is_ours() {
+    let (_, said) = tuned(
+        "tune-consul",
+        &["--for=consul", "--survive=disk_stall 3s", "--survive=link_holds 550ms"],
+    );
+    let best = &said["recommended"];
+    assert_eq!(best["settings"], "performance { raft_multiplier = 2 }");
+    assert!(best["no_leader_ms"].is_null() && best["write_p99_ms"].is_null(), "{best}");
+    assert_eq!(said["advised"]["holds"], false);
+}
+
+#[test]
+fn where_nothing_holds_nothing_is_recommended() {
+    let (code, said) = tuned("tune-nothing", &["--for=nomad", "--survive=pause 6s"]);
+    assert_eq!((code, &said["recommended"]), (Some(5), &Value::Null));
+}
+
+#[test]
+fn paced_clients_keep_their_rate_over_a_long_link() {
+    let far = "leader_crash --set link_latency=10ms..10ms chance=0% think=100ms count=600 connects_first=on";
+    let [paced, not] =
+        ["on", "off"].map(|paced| run(&format!("{far} paced={paced}"))["measures"].clone());
+    let of = |measures: &Value, name: &str| measures[name].as_f64().unwrap();
+    assert!(
+        (95.0..=100.0).contains(&of(&paced, "throughput")) && of(&not, "throughput") < 72.0,
+        "{paced} {not}"
+    );
+    assert!(of(&paced, "write_p99") < 80.0, "no write waits for a session: {paced}");
+}
+
+#[test]
+fn what_cannot_be_asked_is_refused() {
+    let out = scratch("tune-wrong").display().to_string();
+    refused(&["tune", "--out", &out, "--survive", "disk_stal 1s"], 64, "disk_stall");
+    refused(&["tune", "--for", "etcd", "--value", "2MB"], 64, "etcd takes 1536KiB at most");
+    refused(&["tune", "--rtt", "30"], 64, "30ms");
+    refused(&["tune", "--rtt", "2s"], 64, "450ms at most");
+    refused(&["tune", "--report", "no/such/page.html"], 74, "no/such/page.html");
+}
