@@ -6,6 +6,7 @@ mod broken;
 mod broker_loads;
 mod bystander;
 mod claims;
+mod compare;
 mod cuts;
 mod elections;
 mod explained;

@@ -67,6 +67,8 @@ pub enum Command {
     Probe(crate::probe::Args),
     /// Which heartbeat and election time-out hold on your machines, and at what price.
     Tune(crate::tune::Args),
+    /// Run the same load and the same kill -9 for real and in simulation, side by side.
+    Compare(crate::compare::Args),
     /// Ask a scenario one question under many settings: a table, a recommendation, a map.
     Study(crate::study::Args),
     /// What a report says beside what scenarios come to, row by row.
@@ -87,6 +89,12 @@ pub enum Command {
     /// Runs seeds of cells for `study`, in a process of its own.
     #[command(hide = true)]
     Gauge(crate::study::gauge::Args),
+    /// One real run for `compare`.
+    #[command(hide = true)]
+    RealRun(crate::compare::RunArgs),
+    /// One member of such a run.
+    #[command(hide = true)]
+    RealMember(crate::compare::MemberArgs),
 }
 
 /// For whom the output is.

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Any program", &["storm", "check-program"]),
     ("One seed", &["list", "explain", "show", "run", "verify", "diff", "state", "cause", "shrink"]),
     ("Many seeds", &["sweep", "merge", "plants", "judge"]),
-    ("Your machines", &["probe", "tune"]),
+    ("Your machines", &["probe", "tune", "compare"]),
     ("Studies", &["study", "reproduce"]),
     ("Upkeep", &["update-results", "calibrate", "completions", "man"]),
 ];

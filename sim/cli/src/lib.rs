@@ -17,6 +17,7 @@ mod axis;
 mod calibrate;
 mod cause;
 mod check_program;
+mod compare;
 mod delta;
 mod diff;
 mod document;
@@ -125,6 +126,9 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Failure> {
         Command::UpdateResults(args) => update_results::update_results(session, &args),
         Command::Probe(args) => probe::probe(session, &args),
         Command::Tune(args) => tune::tune(session, &args),
+        Command::Compare(args) => compare::compare(session, &args),
+        Command::RealRun(args) => compare::real_run(session, &args),
+        Command::RealMember(args) => compare::real_member(session, &args),
         Command::Calibrate(args) => calibrate::calibrate(session, &args),
         Command::Man(man) => {
             let command = Arguments::command().about(help::ABOUT).after_help(help::CODES);

@@ -1,0 +1,72 @@
+//! A real member: the scenario's node on the real backend of the host interface, in a process of its own,
+//! which nobody types. It says on stdout each role that it takes, and ends with whoever started it.
+//!
+//! Left out: all that an operator wants of a server, which `wavetank-node` has.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use host::real::Machine;
+use host::unit::parse_duration;
+use host::{Event, Member, Members};
+use kernel::draw::Draws;
+use kernel::outcome::exit;
+
+use super::script::FILE;
+use crate::session::{Failure, Session};
+
+/// `real-member`.
+#[derive(Debug, clap::Args)]
+pub struct MemberArgs {
+    /// The folder with the scenario, below which its own is.
+    pub dir: PathBuf,
+    /// Which member it is.
+    pub me: u64,
+    /// What each sync takes longer.
+    #[arg(value_parser = parse_duration)]
+    pub syncs: Duration,
+    /// Of each member the addresses for peers and for clients.
+    pub addresses: Vec<String>,
+}
+
+/// Members by their addresses, two for each.
+pub fn members(me: u64, addresses: &[String]) -> Members {
+    let member = |(id, both): (u64, &[String])| Member::new(id, both[0].as_str(), both[1].as_str());
+    Members { me, all: (1..).zip(addresses.chunks_exact(2)).map(member).collect() }
+}
+
+/// Ends this process when its stdin is closed, as it is when whoever holds it ends in any way.
+pub fn end_with_parent() {
+    std::thread::spawn(|| {
+        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        std::process::exit(exit::INTERRUPTED);
+    });
+}
+
+/// A line: the role, and what the event says.
+fn tell(event: &dyn Event) {
+    if let Some(role) = event.role() {
+        let _ = writeln!(io::stdout(), "{} {}", role.word, event.text());
+    }
+}
+
+/// Runs until it is killed.
+pub fn real_member(session: &Session, args: &MemberArgs) -> Result<i32, Failure> {
+    end_with_parent();
+    let scenario = session.scenario(&args.dir.join(FILE).to_string_lossy(), &[])?;
+    let boot = scenario.boot(session.registry, &Draws::new(0)).map_err(Failure::data)?;
+    let name = format!("n{}", args.me);
+    let folder = args.dir.join(&name);
+    let failed = |why| Failure::io(&folder, &why);
+    let machine = Machine::builder(&name, folder.clone())
+        .hears(tell)
+        .slower_syncs(args.syncs)
+        .start()
+        .map_err(failed)?;
+    let (node, (ends, ended)) =
+        (boot(machine.host(), members(args.me, &args.addresses)), std::sync::mpsc::channel());
+    machine.host().thread("main").spawn("node", async move { drop(ends.send(node.await)) });
+    let why = ended.recv().ok().and_then(Result::err);
+    Err(failed(why.unwrap_or_else(|| io::Error::other(machine.panics().join("; ")))))
+}

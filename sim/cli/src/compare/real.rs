@@ -1,0 +1,240 @@
+//! One real run, in a process of its own, which nobody types: it starts members, runs the scenario's clients
+//! on real machines, kills who leads and starts it again, and prints its figures as one line of JSON.
+//!
+//! Who leads it knows from what members say, at the instant it hears it. As in simulation, time without a
+//! leader counts from the first leader on, and an election is a term in which somebody stood.
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{self, BufRead, BufReader};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use host::real::Machine;
+use host::unit::{nanos, show};
+use host::{Event, Mutex};
+use kernel::event::{ClientEvent, OpEnd};
+use kernel::outcome::exit;
+use kernel::scenario::Scenario;
+use kernel::workload::Client;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use super::member::{end_with_parent, members};
+use super::network::{Links, Network};
+use super::relay::relay;
+use super::script::{Change, FILE, Figures, KILLS, Script};
+use crate::machine::shape::{HALF, P99};
+use crate::probe::samples::Samples;
+use crate::progress::meanwhile;
+use crate::session::{Failure, Session};
+use crate::terminal::out;
+
+/// `real-run`.
+#[derive(Debug, clap::Args)]
+pub struct RunArgs {
+    /// The folder with the scenario.
+    pub dir: PathBuf,
+    #[command(flatten)]
+    pub script: Script,
+    #[command(flatten)]
+    pub change: Change,
+    /// What is between members.
+    #[arg(long, value_enum)]
+    pub between: Links,
+}
+
+impl RunArgs {
+    /// Has it run by another process. That and all its members have ended when this returns.
+    pub fn in_a_process(&self, stop: &AtomicBool) -> Result<Figures, Failure> {
+        let failed = |why| Failure::io(Path::new("a real run"), &why);
+        let mut command = self.between.apart(std::env::current_exe().map_err(failed)?);
+        let (Script { steady, election }, Change { syncs, links }) = (self.script, self.change);
+        let times =
+            [("steady", steady), ("election", election), ("syncs", syncs), ("links", links)];
+        command.arg("real-run").arg(&self.dir).args(["--between", self.between.word()]);
+        command.args(times.map(|(flag, time)| format!("--{flag}={}", show(time))));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.process_group(0).spawn().map_err(failed)?;
+        let mut leash = child.stdin.take();
+        let watch = || drop(leash.take_if(|_| stop.load(Ordering::SeqCst)));
+        let output = meanwhile(watch, || child.wait_with_output()).map_err(failed)?;
+        serde_json::from_slice(&output.stdout).map_err(|_| {
+            let said = String::from_utf8_lossy(&output.stderr).replace("error: ", "");
+            failed(io::Error::other(format!("{} ({})", said.trim(), output.status)))
+        })
+    }
+}
+
+/// What has been seen of the run.
+struct Seen {
+    /// Writes that are under way, by their number.
+    asked: BTreeMap<u64, Instant>,
+    writes_ns: Vec<u64>,
+    leader: Option<usize>,
+    /// Since when there is none, after there was one.
+    since: Option<Instant>,
+    without: Duration,
+    /// What candidates have said, which is their term.
+    terms: BTreeSet<String>,
+}
+
+static SEEN: Mutex<Seen> = Mutex::new(Seen::NOTHING);
+
+impl Seen {
+    const NOTHING: Seen = Seen {
+        asked: BTreeMap::new(),
+        writes_ns: Vec::new(),
+        leader: None,
+        since: None,
+        without: Duration::ZERO,
+        terms: BTreeSet::new(),
+    };
+
+    /// A member has said this line, or is dead.
+    fn says(&mut self, member: usize, line: &str, now: Instant) {
+        match line.split_once(' ') {
+            Some(("leader", _)) => {
+                self.leader = Some(member);
+                self.without += self.since.take().map_or(Duration::ZERO, |since| now - since);
+            }
+            Some(("candidate", term)) => drop(self.terms.insert(term.to_string())),
+            _ if self.leader == Some(member) => (self.leader, self.since) = (None, Some(now)),
+            _ => {}
+        }
+    }
+}
+
+fn hear_client(event: &dyn Event) {
+    let (now, mut seen) = (Instant::now(), SEEN.lock());
+    match (event as &dyn Any).downcast_ref() {
+        Some(ClientEvent::Invoked { op, .. }) => drop(seen.asked.insert(*op, now)),
+        Some(ClientEvent::Returned { op, end: OpEnd::Ok, .. }) => {
+            let took = seen.asked.remove(op).map(|asked| nanos(now - asked));
+            seen.writes_ns.extend(took);
+        }
+        _ => {}
+    }
+}
+
+/// Runs, and prints its figures.
+pub fn real_run(session: &Session, args: &RunArgs) -> Result<i32, Failure> {
+    end_with_parent();
+    // Each client is a machine, with descriptors of its own.
+    let most = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most });
+    let scenario = session.scenario(&args.dir.join(FILE).to_string_lossy(), &[])?;
+    let figures =
+        run(args, &scenario).map_err(|why| Failure { code: exit::IO, text: why.to_string() })?;
+    out(&format!("{}\n", serde_json::json!(figures)));
+    Ok(exit::OK)
+}
+
+fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Figures> {
+    let (script, count) = (args.script, scenario.cluster.hosts as usize);
+    let network = Network::new(args.between, count)?;
+    let reach = |address: &String| match args.change.links {
+        Duration::ZERO => Ok(address.clone()),
+        delay => relay(&network.hub, address.clone(), delay),
+    };
+    let reached: Vec<String> = network.addresses.iter().map(reach).collect::<io::Result<_>>()?;
+    let start = |member| start(args, &network, &reached, member);
+    let mut running: Vec<Child> = (0..count).map(start).collect::<io::Result<_>>()?;
+    let workload = &scenario.workloads[0];
+    let machine = |number| Machine::diskless(&format!("c{number}")).hears(hear_client).start();
+    let clients: Vec<Machine> = (1..=workload.clients()).map(machine).collect::<io::Result<_>>()?;
+    let load = workload.start();
+    thread::sleep(script.boot());
+    let begun = Instant::now();
+    let until = |time: Duration| thread::sleep(time.saturating_sub(begun.elapsed()));
+    for (number, machine) in (0..).zip(&clients) {
+        let client = Client::real(machine.host(), members(0, &reached), number);
+        machine.host().thread("main").spawn("load", load.clone().load(client));
+    }
+    until(script.steady);
+    let steady = std::mem::take(&mut SEEN.lock().writes_ns);
+    let writes =
+        Samples::of(&steady).ok_or_else(|| io::Error::other("no write was acknowledged"))?;
+    for number in 0..KILLS {
+        until(script.kill(number));
+        let Some(leader) = SEEN.lock().leader else { continue };
+        SEEN.lock().says(leader, "dead", Instant::now());
+        kill(&mut running[leader])?;
+        until(script.kill(number) + script.down());
+        running[leader] = start(leader)?;
+    }
+    until(script.duration());
+    let (without, elections) = {
+        let seen = SEEN.lock();
+        (
+            seen.without + seen.since.map_or(Duration::ZERO, |since| since.elapsed()),
+            seen.terms.len(),
+        )
+    };
+    running.iter_mut().try_for_each(kill)?;
+    let mut log_bytes = 0;
+    for folder in (1..=count).map(|n| args.dir.join(format!("n{n}"))) {
+        let sizes = fs::read_dir(folder.join("wal"))?.map(|entry| Ok(entry?.metadata()?.len()));
+        log_bytes = log_bytes.max(sizes.sum::<io::Result<u64>>()?);
+        fs::remove_dir_all(folder)?;
+    }
+    let [p50, p99, without] =
+        [writes.at(HALF), writes.at(P99), nanos(without / KILLS)].map(|ns| ns as f64 / 1e6);
+    Ok([p50, p99, without, elections as f64, log_bytes as f64 / 1e3])
+}
+
+/// Starts a member, which listens at its own addresses and reaches the others at these.
+fn start(
+    args: &RunArgs,
+    network: &Network,
+    reached: &[String],
+    member: usize,
+) -> io::Result<Child> {
+    let address = |at: usize| if at / 2 == member { &network.addresses[at] } else { &reached[at] };
+    let mut command = network.at(member, std::env::current_exe()?);
+    command
+        .arg("real-member")
+        .arg(&args.dir)
+        .args([(member + 1).to_string(), show(args.change.syncs)]);
+    command.args((0..reached.len()).map(address));
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let lines = BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok);
+    thread::spawn(move || lines.for_each(|line| SEEN.lock().says(member, &line, Instant::now())));
+    Ok(child)
+}
+
+/// `kill -9`. A member that has ended by itself spoils the run.
+fn kill(member: &mut Child) -> io::Result<()> {
+    if let Some(status) = member.try_wait()? {
+        return Err(io::Error::other(format!("a member has ended by itself, {status}")));
+    }
+    member.kill()?;
+    member.wait().map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_without_a_leader_runs_from_its_end_to_the_next() {
+        let (mut seen, begun) = (Seen::NOTHING, Instant::now());
+        for (ms, member, line) in [
+            (0, 0, "candidate term 1"),
+            (5, 0, "leader term 1"),
+            (9, 1, "follower of n1"),
+            (100, 0, "dead"),
+            (250, 1, "candidate term 2"),
+            (251, 2, "candidate term 2"),
+            (400, 2, "candidate term 3"),
+            (410, 2, "leader term 3"),
+        ] {
+            seen.says(member, line, begun + Duration::from_millis(ms));
+        }
+        assert_eq!((seen.without.as_millis(), seen.terms.len(), seen.leader), (310, 3, Some(2)));
+    }
+}

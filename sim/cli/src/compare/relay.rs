@@ -1,0 +1,65 @@
+//! A longer link in front of a port: what is sent through it, and the end of a connection, arrives so much
+//! later, in both directions. The first bytes wait for the two more ways that a handshake would take.
+//!
+//! Left out: what TCP itself makes of a long link. Its windows and retransmissions see a short one, and a
+//! connection that is refused looks like one that was closed.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::mpsc::sync_channel;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Reads that may be under way in one direction.
+const UNDER_WAY: usize = 4_096;
+
+/// Listens on this host for as long as the process lives, and says at which address.
+pub fn relay(host: &str, to: String, delay: Duration) -> io::Result<String> {
+    let listener = TcpListener::bind((host, 0))?;
+    let address = listener.local_addr()?.to_string();
+    thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let to = to.clone();
+            thread::spawn(move || connect(&near, &to, delay));
+        }
+    });
+    Ok(address)
+}
+
+fn connect(near: &TcpStream, to: &str, delay: Duration) -> io::Result<()> {
+    thread::sleep(delay);
+    let far = TcpStream::connect(to);
+    thread::sleep(delay);
+    let far = far?;
+    near.set_nodelay(true)?;
+    far.set_nodelay(true)?;
+    thread::scope(|scope| {
+        scope.spawn(|| carry(near, &far, delay));
+        carry(&far, near, delay);
+    });
+    Ok(())
+}
+
+fn carry(mut from: &TcpStream, mut to: &TcpStream, delay: Duration) {
+    let (leaves, under_way) = sync_channel::<(Instant, Vec<u8>)>(UNDER_WAY);
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            for (due, bytes) in under_way {
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+                if bytes.is_empty() || to.write_all(&bytes).is_err() {
+                    break;
+                }
+            }
+            let _ = to.shutdown(Shutdown::Write);
+        });
+        let mut buffer = vec![0; 64 << 10];
+        loop {
+            let length = from.read(&mut buffer).unwrap_or(0);
+            if leaves.send((Instant::now() + delay, buffer[..length].to_vec())).is_err()
+                || length == 0
+            {
+                return;
+            }
+        }
+    });
+}

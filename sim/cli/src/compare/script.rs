@@ -1,0 +1,150 @@
+//! What happens in a run that is compared, whichever way it is run, and what is measured of it. Latencies are
+//! those of writes that were answered before the first kill: the few that wait for an election would lie
+//! sometimes within the 99th percentile and sometimes beyond it.
+//!
+//! Left out: snapshots, which would make the log's size depend on when it is looked at.
+
+use std::path::Path;
+use std::time::Duration;
+
+use host::unit::{nanos, parse_duration, show, show_span};
+use kernel::outcome::Outcome;
+use kernel::run::Options;
+
+use crate::machine::constants::Constants;
+use crate::machine::load::{Clients, Load};
+use crate::session::{Failure, Session};
+use crate::tune::systems::Timing;
+
+/// The scenario's file.
+pub const FILE: &str = "compared.toml";
+/// Leaders that are killed in a run.
+pub const KILLS: u32 = 3;
+/// What is measured: its name, and its unit. Time without a leader is that for each kill.
+pub const FIGURES: [(&str, &str); 5] = [
+    ("write_p50", "ms"),
+    ("write_p99", "ms"),
+    ("no_leader", "ms"),
+    ("elections", ""),
+    ("log_bytes", "kB"),
+];
+
+/// What a run came to, in that order.
+pub type Figures = [f64; 5];
+
+/// When what happens.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct Script {
+    /// From the beginning of the load to the first kill.
+    #[arg(long, value_parser = parse_duration)]
+    pub steady: Duration,
+    /// The upper election time-out, by which all else goes.
+    #[arg(long, value_parser = parse_duration)]
+    pub election: Duration,
+}
+
+/// What is made slower.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
+pub struct Change {
+    /// Each sync.
+    #[arg(long, value_parser = parse_duration)]
+    pub syncs: Duration,
+    /// Each way over a link.
+    #[arg(long, value_parser = parse_duration)]
+    pub links: Duration,
+}
+
+impl Change {
+    /// What a machine is predicted to be then.
+    pub fn of(&self, machine: &Constants) -> Constants {
+        let origin = "As it was, and the change.";
+        machine
+            .with_syncs(origin, |ns| ns + nanos(self.syncs))
+            .with_links(origin, |ns| ns + nanos(self.links))
+    }
+
+    /// In a few words.
+    pub fn about(&self) -> String {
+        match (self.syncs, self.links) {
+            (Duration::ZERO, Duration::ZERO) => "as it is".to_string(),
+            (syncs, Duration::ZERO) => format!("syncs {} slower", show(syncs)),
+            (_, links) => format!("links {} slower each way", show(links)),
+        }
+    }
+}
+
+impl Script {
+    /// From the members' start to the load.
+    pub fn boot(&self) -> Duration {
+        Duration::from_millis(300) + 3 * self.election
+    }
+
+    /// How long who was killed stays away.
+    pub fn down(&self) -> Duration {
+        3 * self.election
+    }
+
+    /// From the beginning of the load to the kill of that number, counted from 0.
+    pub fn kill(&self, number: u32) -> Duration {
+        self.steady + number * (self.down() + self.election + Duration::from_millis(500))
+    }
+
+    /// How long the load lasts.
+    pub fn duration(&self) -> Duration {
+        self.kill(KILLS)
+    }
+
+    /// As a scenario's file.
+    pub fn scenario(&self, load: &Load, clients: Clients, timing: Timing) -> String {
+        let [boot, duration, down, heartbeat] =
+            [self.boot(), self.duration(), self.down(), timing.heartbeat].map(show);
+        let (tables, election) = (load.tables(clients, 100_000_000), show_span(timing.election));
+        let kill = |number| {
+            let when = show(self.kill(number));
+            format!(
+                "\n[[fault]]\nkind = \"crash\"\non = \"leader\"\nwhen = \"{when}\"\nlasts = \"{down}\"\n"
+            )
+        };
+        let kills: String = (0..KILLS).map(kill).collect();
+        format!(
+            r#"title = "Steady writes, then leaders are killed"
+profile = "machine.toml"
+boot = "{boot}"
+duration = "{duration}"
+
+{tables}heartbeat = "{heartbeat}"
+election_timeout = "{election}"
+snapshot_every = 1000000000
+{kills}"#
+        )
+    }
+
+    /// What a seed of the scenario in this folder comes to.
+    pub fn simulate(&self, session: &Session, dir: &Path, seed: u64) -> Result<Figures, Failure> {
+        let run = |duration: Duration| {
+            let sets = [("duration".to_string(), show(duration))];
+            let scenario = session.scenario(&dir.join(FILE).to_string_lossy(), &sets)?;
+            let outcome = kernel::run::run(&scenario, session.registry, &Options::seed(seed));
+            let outcome = outcome.map_err(|why| Failure::unrun("compare", why))?;
+            let text =
+                format!("seed {seed} of the simulation ends as `{}`", outcome.verdict.word());
+            if outcome.exit_code() == 0 {
+                Ok(outcome)
+            } else {
+                Err(Failure { code: outcome.exit_code(), text })
+            }
+        };
+        let (steady, whole) = (run(self.steady)?, run(self.duration())?);
+        let of = |outcome: &Outcome, word: &str| {
+            let number = outcome.measure(word).map(|measure| measure.number());
+            number.ok_or_else(|| Failure::data(format!("seed {seed} has not measured {word}")))
+        };
+        Ok([
+            of(&steady, "write_p50")?,
+            of(&steady, "write_p99")?,
+            of(&whole, "no_leader_total")? / f64::from(KILLS),
+            of(&whole, "elections")?,
+            of(&whole, "wal_bytes_max")? / 1e3,
+        ])
+    }
+}
