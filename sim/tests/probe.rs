@@ -43,8 +43,9 @@ fn a_disk_and_a_peer_become_a_machine_that_runs() {
         "probe {} --peer {peer} --time 2s --bytes 2MB --value 50KB --out {file}",
         dir.display()
     );
-    let found = json(&line).remove(0);
+    let found = std::panic::catch_unwind(|| json(&line).remove(0));
     ended_by(listener, Signal::TERM);
+    let found = found.unwrap();
     assert!(is_empty(&dir));
     let syncs = found["measured"]["sync"]["samples"].as_u64().unwrap();
     assert!((1..=20).contains(&syncs), "half of the bytes are for syncs: {syncs}");

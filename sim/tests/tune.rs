@@ -35,6 +35,7 @@ fn a_stall_that_is_to_be_survived_moves_the_answer_and_its_seed_shows_why() {
     // It outlasts any time-out that etcd draws by default.
     assert_eq!(today["needless_per_month"]["mean"], 4.0);
     let again = run(today["again"].as_str().unwrap().split_once(" run ").unwrap().1);
+    assert_eq!(again["verdict"], "shown");
     assert_eq!(again["measures"]["leader_changes"].as_f64(), Some(1.0));
 }
 
@@ -52,7 +53,9 @@ fn consul_sits_a_stall_out_and_gets_no_number_that_is_ours() {
 
 #[test]
 fn where_nothing_holds_nothing_is_recommended() {
-    let (code, said) = tuned("tune-nothing", &["--for=nomad", "--survive=pause 6s"]);
+    let (code, said) =
+        tuned("tune-nothing", &["--for=nomad", "--survive=pause 6s", "--survive=disk_stall 1ms"]);
+    assert_eq!(said["troubles"][2]["trouble"], "disk_stall 100ms", "a milder one does not hide it");
     assert_eq!((code, &said["recommended"]), (Some(5), &Value::Null));
 }
 
@@ -74,6 +77,7 @@ fn what_cannot_be_asked_is_refused() {
     let out = scratch("tune-wrong").display().to_string();
     refused(&["tune", "--out", &out, "--survive", "disk_stal 1s"], 64, "disk_stall");
     refused(&["tune", "--for", "etcd", "--value", "2MB"], 64, "etcd takes 1536KiB at most");
+    refused(&["tune", "--out", &out, "--survive", "pause 5s on=there"], 64, "strikes nobody");
     refused(&["tune", "--rtt", "30"], 64, "30ms");
     refused(&["tune", "--rtt", "2s"], 64, "450ms at most");
     refused(&["tune", "--report", "no/such/page.html"], 74, "no/such/page.html");

@@ -108,7 +108,8 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
     let (script, load) = (Script { steady: args.steady, election: timing.election.max }, args.load);
     let logs = load.members * load.rate * load.value.0 * (script.duration().as_secs() + 1);
     let interrupt = Interrupt::listen()?;
-    let scratch = Scratch::within(&dir, Size(PROBED.0 + logs), &interrupt)?;
+    let scratch =
+        Scratch::within(&dir, (Size(PROBED.0 + logs), "--value, --rate or --steady"), &interrupt)?;
     // The same clients throughout: enough for the slowest.
     let slowest = Change { syncs: args.slower_syncs, links: args.slower_links }.of(&machine);
     let clients = load.clients(&slowest.hardware);

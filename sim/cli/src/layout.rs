@@ -17,6 +17,9 @@ use crate::terminal::{Paint, err};
 /// Characters of a line of text.
 const WIDTH: usize = 110;
 
+/// A cell that is to catch the eye.
+pub const MISSED: &str = "MISSED";
+
 /// A piece of a section.
 pub enum Part {
     /// Sentences.
@@ -117,8 +120,10 @@ fn drawn(part: &Part) -> Html {
     match part {
         Part::Text(said) => Html::element("p", "", [html::text(said)]),
         Part::Table(rows, _) => {
-            let cell = |text: &String| {
-                sorts_as(text).map_or_else(|| html::text(text), |n| html::number(n, text))
+            let cell = |text: &String| match sorts_as(text) {
+                Some(number) => html::number(number, text),
+                None if text == MISSED => Html::element("b", "bad", [html::text(text)]),
+                None => html::text(text),
             };
             html::table(&rows[0], rows[1..].iter().map(|row| row.iter().map(cell).collect()))
         }

@@ -48,6 +48,15 @@ impl MachineArgs {
         self.profile.is_some() || self.rtt.is_some() || self.fsync.is_some()
     }
 
+    /// A sentence on tails that nobody has measured or given, if there are any.
+    pub fn guessed(&self) -> Option<String> {
+        let open = |text: &String| !text.to_lowercase().contains("p100") && !text.contains("..");
+        let name = self.name();
+        self.rtt.iter().chain(&self.fsync).any(open).then(|| {
+format!("Percentiles that you did not give are guessed from {name}; `p100 TIME` gives the worst.")
+})
+    }
+
     /// The profile that was named, with what was given in place of its own.
     pub fn constants(&self, session: &Session) -> Result<Constants, Failure> {
         let mut constants = Constants::load(session, self.name())?;
@@ -62,7 +71,8 @@ impl MachineArgs {
     pub fn given(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Failure> {
         let mut given = Vec::new();
         if let Some(text) = &self.rtt {
-            let all = known("--rtt", text)?.one_way().completed(&base.link_latency, Tail::Amount);
+            let trip = known("--rtt", text)?.with_median(&base.link_latency);
+            let all = trip.one_way().completed(&base.link_latency, Tail::Amount);
             given.push(("link_latency", show_quantiles(&all), format!("--rtt {text}")));
         }
         if let Some(text) = &self.fsync {

@@ -96,7 +96,8 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
     }
     args.out.as_deref().map_or(Ok(()), writable)?;
     let base = Constants::load(session, args.machine.name())?;
-    let (mut constants, mut notes) = (args.machine.constants(session)?, Vec::new());
+    let (mut constants, mut notes) =
+        (args.machine.constants(session)?, Vec::from_iter(args.machine.guessed()));
     if let Some(path) = &args.fio {
         notes.push(foreign::take_fio(path, &mut constants)?);
     }
@@ -107,8 +108,11 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
     if measures {
         let interrupt = Interrupt::listen()?;
         let Args { time, bytes, value, rate, .. } = *args;
-        let scratch =
-            args.dir.as_deref().map(|dir| Scratch::within(dir, bytes, &interrupt)).transpose()?;
+        let scratch = args
+            .dir
+            .as_deref()
+            .map(|dir| Scratch::within(dir, (bytes, "--bytes"), &interrupt))
+            .transpose()?;
         let plan =
             Plan { scratch: scratch.as_ref(), writers: 1, peers: &args.peers, bytes, value, rate };
         // An eighth of the time is for bandwidths.

@@ -17,7 +17,7 @@ mod trial;
 mod trouble;
 
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -25,21 +25,22 @@ use kernel::outcome::exit;
 
 use crate::args::{Format, seeds, setting};
 use crate::interrupt::Interrupt;
-use crate::ledger::sum;
+use crate::ledger::{lock, sum};
 use crate::machine::MachineArgs;
 use crate::machine::load::{Load, has_node, time_within};
-use crate::progress::meanwhile;
+use crate::progress::{Progress, meanwhile};
 use crate::session::{Failure, Session, writable};
 use crate::terminal::{Paint, err, out};
 
 use case::Case;
 use page::Page;
-use systems::System;
+use search::Answer;
+use systems::{System, Timing};
 use trial::{Bench, Halt};
 use trouble::Trouble;
 
 /// Seeds of each round.
-const ROUNDS: [u64; 6] = [4, 12, 24, 40, 64, 100];
+const ROUNDS: [u64; 4] = [8, 32, 64, 100];
 
 /// `tune`.
 #[derive(Debug, clap::Args)]
@@ -67,7 +68,7 @@ pub struct Args {
     /// Worker processes [default: one for each core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Where scenarios, studies and runs are kept [default: below target/, or ~/.local/state/wavetank].
+    /// Where each question gets a folder [default: below target/, or ~/.local/state/wavetank].
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
     /// Write the answer as a page to look at: one file that needs no network.
@@ -90,36 +91,17 @@ pub fn tune(session: &Session, args: &Args) -> Result<i32, Failure> {
     if args.seeds.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
         return Err(Failure::usage("--seeds: 100000 at most"));
     }
-    let name =
-        format!("{}-{}", args.system.word, &sum(format!("{:?}", case.files()).as_bytes())[..8]);
-    let dir = args.out.clone().unwrap_or_else(|| session.state("tune").join(name));
-    let rounds =
-        args.seeds.clone().map_or_else(|| ROUNDS.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
+    let name = format!(
+        "{}-{}",
+        args.system.word,
+        &sum(format!("{:?} {today:?}", case.files()).as_bytes())[..8]
+    );
+    let dir = args.out.clone().unwrap_or_else(|| session.state("tune")).join(name);
+    std::fs::create_dir_all(&dir).map_err(|why| Failure::io(&dir, &why))?;
+    let _alone = lock(&dir)?;
     let interrupt = Interrupt::listen()?;
     interrupt.farewell("interrupted; type it again to go on\n");
-    let (begun, stop, mut latest) = (Instant::now(), AtomicBool::new(false), None);
-    for seeds in rounds {
-        let answered = latest.is_some();
-        let over =
-            || interrupt.stop().load(Ordering::SeqCst) || (answered && begun.elapsed() > args.time);
-        if over() {
-            break;
-        }
-        let bench = Bench { session, dir: dir.clone(), seeds, jobs: args.jobs, stop: &stop };
-        let watch = || _ = stop.fetch_or(over(), Ordering::SeqCst);
-        match meanwhile(watch, || search::answer(&bench, &case, today)) {
-            Ok(answer) => {
-                err(&format!(
-                    "{:>3} s  {}\n",
-                    begun.elapsed().as_secs(),
-                    page::line(&case, &answer)
-                ));
-                latest = Some(answer);
-            }
-            Err(Halt::Stopped) => break,
-            Err(Halt::Failed(failure)) => return Err(failure),
-        }
-    }
+    let latest = refine(session, args, (&case, today), &dir, &interrupt)?;
     let interrupted = interrupt.came();
     if interrupted {
         err("interrupted; type it again to go on\n");
@@ -138,4 +120,46 @@ pub fn tune(session: &Session, args: &Args) -> Result<i32, Failure> {
         Some(_) => exit::OK,
         None => exit::NOT_SHOWN,
     })
+}
+
+/// Round after round; the answer of the last one that came to its end.
+fn refine(
+    session: &Session,
+    args: &Args,
+    (case, today): (&Case, Timing),
+    dir: &Path,
+    interrupt: &Interrupt,
+) -> Result<Option<Answer>, Failure> {
+    let rounds =
+        args.seeds.clone().map_or_else(|| ROUNDS.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
+    let (begun, stop, mut latest) = (Instant::now(), AtomicBool::new(false), None);
+    let mut progress = Progress::new("tune", args.time.as_secs());
+    for seeds in rounds {
+        let answered = latest.is_some();
+        let over =
+            || interrupt.stop().load(Ordering::SeqCst) || (answered && begun.elapsed() > args.time);
+        if over() {
+            break;
+        }
+        let bench = Bench { session, dir: dir.to_path_buf(), seeds, jobs: args.jobs, stop: &stop };
+        let watch = || {
+            progress.waits();
+            stop.fetch_or(over(), Ordering::SeqCst);
+        };
+        let round = meanwhile(watch, || search::answer(&bench, case, today));
+        progress.clear();
+        match round {
+            Ok(answer) => {
+                err(&format!(
+                    "{:>3} s  {}\n",
+                    begun.elapsed().as_secs(),
+                    page::line(case, &answer)
+                ));
+                latest = Some(answer);
+            }
+            Err(Halt::Stopped) => break,
+            Err(Halt::Failed(failure)) => return Err(failure),
+        }
+    }
+    Ok(latest)
 }

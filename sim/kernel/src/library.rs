@@ -316,7 +316,10 @@ fn resolve(key: &str, known: &[&str]) -> Result<String, LoadError> {
         return Ok((*exact).to_string());
     }
     let tails = [format!(".{key}"), format!(".{constant}")];
-    let ends: Vec<&&str> = known.iter().filter(|k| tails.iter().any(|t| k.ends_with(t))).collect();
+    let mut ends: Vec<&&str> =
+        known.iter().filter(|k| tails.iter().any(|t| k.ends_with(t))).collect();
+    // Every constant has a `value`; the word alone means that of a load.
+    ends.retain(|k| key != "value" || !k.starts_with("profile."));
     let table = format!("{key}.");
     let below: Vec<&str> = known.iter().filter(|k| k.starts_with(&table)).copied().collect();
     match ends.as_slice() {

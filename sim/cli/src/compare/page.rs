@@ -12,7 +12,7 @@ use super::Args;
 use super::network::Links;
 use super::script::{Change, FIGURES, Figures, KILLS};
 use crate::html::Tone;
-use crate::layout::{Layout, Part};
+use crate::layout::{Layout, MISSED, Part};
 use crate::machine::about;
 use crate::machine::constants::Constants;
 use crate::machine::load::Load;
@@ -106,7 +106,7 @@ impl Both {
                 format!("{:.1} %", share(one.spread)),
                 format!("{:+.1} %", share(one.off)),
                 format!("{:.1} %", share(one.aim)),
-                if one.is_within() { "within" } else { "MISSED" }.to_string(),
+                if one.is_within() { "within" } else { MISSED }.to_string(),
             ]);
         }
         Part::Table(rows, 1)
@@ -175,10 +175,13 @@ impl Page<'_> {
         );
         let too_quick = |both: &Both| both.rows()[..2].iter().any(|row| row.off < -row.aim);
         let quick = self.all.iter().any(too_quick).then(|| {
-            "Simulated writes are too quick where processor time matters: the store's code takes none there, \
-             while real members and clients wait for each other on this machine's cores."
+            "Simulated writes are too quick. One thing that the models leave out does that: the \
+             store's code takes no processor time there, while real members and clients wait for \
+             each other on this machine's cores."
                 .to_string()
         });
+        let few =
+            (*runs < 5).then(|| "So few runs say little, of the spread above all.".to_string());
         let shared = profile.as_ref().map(|_| {
             "Real members share one disk and have no wire between them. A profile of one writer, or of other \
              links, is not of this cluster; without --profile it is measured."
@@ -186,7 +189,7 @@ impl Page<'_> {
         });
         page.section(
             const { head("method") },
-            [method].into_iter().chain(quick).chain(shared).map(Part::Text),
+            [method].into_iter().chain(few).chain(quick).chain(shared).map(Part::Text),
         );
         page
     }

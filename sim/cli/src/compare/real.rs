@@ -159,9 +159,11 @@ fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Figures> {
     let steady = std::mem::take(&mut SEEN.lock().writes_ns);
     let writes =
         Samples::of(&steady).ok_or_else(|| io::Error::other("no write was acknowledged"))?;
+    let mut kills = 0;
     for number in 0..KILLS {
         until(script.kill(number));
         let Some(leader) = SEEN.lock().leader else { continue };
+        kills += 1;
         SEEN.lock().says(leader, "dead", Instant::now());
         kill(&mut running[leader])?;
         until(script.kill(number) + script.down());
@@ -183,7 +185,7 @@ fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Figures> {
         fs::remove_dir_all(folder)?;
     }
     let [p50, p99, without] =
-        [writes.at(HALF), writes.at(P99), nanos(without / KILLS)].map(|ns| ns as f64 / 1e6);
+        [writes.at(HALF), writes.at(P99), nanos(without / kills.max(1))].map(|ns| ns as f64 / 1e6);
     Ok([p50, p99, without, elections as f64, log_bytes as f64 / 1e3])
 }
 

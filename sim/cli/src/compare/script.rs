@@ -142,7 +142,8 @@ snapshot_every = 1000000000
         Ok([
             of(&steady, "write_p50")?,
             of(&steady, "write_p99")?,
-            of(&whole, "no_leader_total")? / f64::from(KILLS),
+            of(&whole, "no_leader_total")?
+                / whole.faults.iter().map(|fault| fault.fired).sum::<u64>().max(1) as f64,
             of(&whole, "elections")?,
             of(&whole, "wal_bytes_max")? / 1e3,
         ])

@@ -48,12 +48,7 @@ pub struct Clients {
 impl Load {
     /// In a few words.
     pub fn about(&self) -> String {
-        format!(
-            "{} members, {} writes of {} a second",
-            self.members,
-            self.rate,
-            show_size(self.value)
-        )
+        format!("{} members, writes of {} at {}/s", self.members, show_size(self.value), self.rate)
     }
 
     /// The clients for this machine.

@@ -48,8 +48,8 @@ impl Known {
         };
         if let Some((low, high)) = text.split_once("..") {
             parse_quantiles(text)?;
-            known.extend([(0, bounded(low)?), (ALL, bounded(high)?)]);
-            return Ok(Known(known));
+            let even = Known::of([(0, bounded(low)?), (ALL, bounded(high)?)]).whole();
+            return Ok(Known::of(TOLD.map(|p| (p, even.at_ppm(u64::from(p))))));
         }
         if !text.trim_start().starts_with(['p', 'P']) {
             return Ok(Known(BTreeMap::from([(HALF, bounded(text)?)])));
@@ -83,13 +83,22 @@ impl Known {
         Known(all)
     }
 
-    /// One way of a round trip. Up to the median that is half. A round trip that takes longer was held up
-    /// on one of its ways: so a way has all of that delay, and half as often.
+    /// The same round trips with a median, which follows from the base's ways if it is not known.
+    pub fn with_median(mut self, way: &Quantiles) -> Known {
+        let median = self.completed(&way.map(|ns| 2 * ns), Tail::Amount).at_ppm(u64::from(HALF));
+        self.0.insert(HALF, median);
+        self
+    }
+
+    /// One way of a round trip whose median is known. Up to the median that is half. A round trip that takes
+    /// longer was held up on one of its ways: so a way has all of that delay, and half as often.
     pub fn one_way(&self) -> Known {
-        Known::of(self.0.iter().map(|(p, ns)| match self.0.get(&HALF) {
-            Some(median) if *p > HALF => (p.midpoint(ALL), ns - median / 2),
-            _ => (*p, ns / 2),
-        }))
+        let half = self.0[&HALF] / 2;
+        Known::of(
+            self.0
+                .iter()
+                .map(|(p, ns)| if *p > HALF { (p.midpoint(ALL), ns - half) } else { (*p, ns / 2) }),
+        )
     }
 
     /// All of the distribution.
@@ -213,6 +222,16 @@ mod tests {
         trips.sort_unstable();
         let (p50, p99) = (trips[500_000] / 1_000_000, trips[990_000] / 1_000_000);
         assert!((10..=11).contains(&p50) && (38..=44).contains(&p99), "{p50} ms, {p99} ms");
+    }
+
+    #[test]
+    fn a_round_trip_without_a_median_keeps_what_was_given() {
+        let ms = |text, p| {
+            let trip = Known::parse(text, ANY).unwrap().with_median(&base());
+            round_trip_ns(&trip.one_way().completed(&base(), Tail::Amount), p) / 1_000_000
+        };
+        assert_eq!([0, HALF, ALL].map(|p| ms("10ms..40ms", p)), [10, 25, 40]);
+        assert_eq!([900_000, P99].map(|p| ms("p90 10ms, p99 100ms", p)), [10, 100]);
     }
 
     #[test]

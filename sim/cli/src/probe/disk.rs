@@ -38,14 +38,19 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// A new one in a folder that has room for so much.
-    pub fn within(dir: &Path, bytes: Size, interrupt: &Interrupt) -> Result<Scratch, Failure> {
+    /// A new one in a folder that has room for so much, which these flags would make less.
+    pub fn within(
+        dir: &Path,
+        (bytes, flags): (Size, &str),
+        interrupt: &Interrupt,
+    ) -> Result<Scratch, Failure> {
         let failed = |why: io::Error| Failure::io(dir, &why);
         for entry in fs::read_dir(dir).map_err(failed)?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
-            let ended = |process: &str| !Path::new("/proc").join(process).exists();
+            let ended =
+                |id: u32| id == std::process::id() || !Path::new(&format!("/proc/{id}")).exists();
             // The lock speaks for processes that cannot be seen from here.
-            if name.strip_prefix(PREFIX).is_some_and(ended)
+            if name.strip_prefix(PREFIX).and_then(|id| id.parse().ok()).is_some_and(ended)
                 && File::open(entry.path()).is_ok_and(|left| left.try_lock().is_ok())
             {
                 let _ = fs::remove_dir_all(entry.path());
@@ -60,7 +65,7 @@ impl Scratch {
         if free < bytes.0 {
             let [free, wanted] = [free, bytes.0].map(|bytes| bytes as f64 / 1e6);
             let why = format!(
-                "no room: {free:.1} MB are free, and up to {wanted:.1} MB would be written"
+                "no room: {free:.1} MB are free, and up to {wanted:.1} MB would be written; lower {flags}"
             );
             return Err(failed(io::Error::other(why)));
         }

@@ -87,6 +87,16 @@ fn fio(text: &str) -> Found {
             jobs[0]["jobname"]
         ));
     };
+    let option =
+        |name: &str| job["job options"][name].as_str().or(all["global options"][name].as_str());
+    if let Some(writes) =
+        ["fsync", "fdatasync"].into_iter().filter_map(option).find(|n| !["0", "1"].contains(n))
+    {
+        let name = &job["jobname"];
+        return Err(format!(
+            "job {name} syncs after {writes} writes, a log after each; run: {JOB}"
+        ));
+    }
     let syncs = &job["sync"]["lat_ns"];
     let ns = |value: &Value| nanoseconds(value.as_f64()?);
     let (Some(least), Some(most), Some(percentiles)) =
@@ -101,7 +111,13 @@ fn fio(text: &str) -> Found {
     };
     let known = Known::of(percentiles.iter().filter_map(point).chain([(0, least), (ALL, most)]));
     let count = syncs["N"].as_u64().or(job["write"]["total_ios"].as_u64()).unwrap_or(0);
-    Ok((known, counted(count, &format!("syncs of job {}", job["jobname"]))))
+    Ok((
+        known,
+        counted(
+            count,
+            &format!("syncs of job {}, bs={}", job["jobname"], option("bs").unwrap_or("4k")),
+        ),
+    ))
 }
 
 /// The milliseconds with which a text begins.
@@ -119,7 +135,7 @@ fn ping(text: &str) -> Found {
     let share = text.split_once("% packet loss").or(text.split_once("% loss"));
     let share = share.and_then(|(before, _)| before.rsplit([' ', '(']).next()?.parse::<f64>().ok());
     let lost = share.filter(|share| *share > 0.0).map_or(String::new(), |share| {
-        format!("; {share} % were lost, which the profile leaves out")
+        format!("; {share} % were lost, which no profile has: `tune` takes it as link_lossy")
     });
     if let Some(samples) = Samples::of(&trips) {
         return Ok((samples.less(0), counted(samples.count(), "round trips") + &lost));
@@ -178,6 +194,8 @@ mod tests {
             why.contains("(rw=randread) has timed no syncs") && why.contains("--fdatasync=1"),
             "{why}"
         );
+        let seldom = json!({"global options": {"fsync": "16"}, "jobs": [job(1, 2, 3)]});
+        assert!(fio(&seldom.to_string()).unwrap_err().contains("after 16 writes"));
         assert!(fio("log: (g=0): rw=write").unwrap_err().contains("not what fio prints as JSON"));
     }
 
@@ -210,7 +228,7 @@ mod tests {
         ) {
             let jobs = json!({"jobs": [job(figures[0], figures[1], figures[2])]}).to_string();
             for (known, _) in [ping(&text), fio(&text), fio(&jobs)].into_iter().flatten() {
-                let way = whole(&known.one_way());
+                let way = whole(&known.clone().with_median(&whole(&known)).one_way());
                 prop_assert!(way.at_ppm(1_000_000) <= whole(&known).at_ppm(1_000_000));
             }
         }

@@ -160,8 +160,7 @@ impl Page<'_> {
         }
         let (trip, sync) = (round_trip(machine, HALF), sync(machine, HALF));
         said.push(format!(
-            "{}A commit takes a round trip and a sync, {} as a rule, most of it for the {}.",
-            if said.is_empty() { "No tail is long. " } else { "" },
+            "A commit takes a round trip and a sync, {} as a rule, most of it for the {}.",
             time(trip + sync),
             if trip > sync { "link" } else { "disk" }
         ));

@@ -81,10 +81,10 @@ impl Case {
         Ok(())
     }
 
-    /// Those that were named, and those that are assumed of other kinds.
+    /// Those that were named, and those that are assumed unless one of those covers them.
     pub fn troubles(&self) -> Vec<Trouble> {
         let mut assumed = Trouble::of(&self.machine.hardware);
-        assumed.retain(|one| self.survive.iter().all(|named| named.kind != one.kind));
+        assumed.retain(|one| !self.survive.iter().any(|named| named.covers(one)));
         [self.survive.clone(), assumed].concat()
     }
 
@@ -167,12 +167,14 @@ impl Case {
     fn scenario(&self, test: &Test) -> String {
         let when = show(self.lead());
         let (title, fault) = match test {
-            Test::Calm => ("Nothing fails".to_string(), Vec::new()),
+            Test::Calm => {
+                ("Whether there is an election though nothing fails".to_string(), Vec::new())
+            }
             Test::Crash => ("The leader dies".to_string(), vec![("kind", "crash".to_string())]),
             Test::Trouble(_, trouble) => {
                 let mut keys = vec![("kind", trouble.kind.clone()), ("lasts", show(trouble.lasts))];
                 keys.extend(trouble.keys.iter().map(|(key, value)| (key.as_str(), value.clone())));
-                (format!("The leader is to live through {trouble}"), keys)
+                (format!("Whether {trouble} brings an election"), keys)
             }
         };
         let mut text = format!("title = {}\nprofile = \"machine.toml\"\n\n", quoted(&title));
@@ -187,6 +189,7 @@ impl Case {
                 if fault.iter().any(|(key, _)| *key == "on") { "" } else { "on = \"leader\"\n" };
             text += &format!("when = \"{when}\"\n");
         }
+        text += "\n[shows]\nsymptoms = [\"elections >= 2\"]\n";
         text + "\n[measure]\ncolumns = [\"leader_changes\", \"no_leader_max\", \"no_ack_max\", \
                 \"write_p99\"]\n"
     }

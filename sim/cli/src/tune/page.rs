@@ -16,12 +16,18 @@ use super::search::{Answer, waited_ms};
 use super::systems::Timing;
 use super::trial::{Met, Price};
 use crate::args::quoted;
+use crate::html::Tone;
 use crate::layout::{Layout, Part};
 use crate::machine::about;
+use crate::machine::load::Load;
 use crate::plane::{Plane, Spot};
 use crate::table::row;
 use crate::words::head;
 
+/// So many seeds show, 19 times in 20, what happens in one of 20.
+const SEEDS_SURE: u64 = 60;
+/// Fewer calm runs have not seen enough of a tail for an interval.
+const CALM_RUNS_SURE: usize = 8;
 const NO_LEADER: &str = "no leader after a crash, s";
 const NEEDLESS: &str = "needless elections a month";
 
@@ -53,13 +59,21 @@ fn interval(summary: Option<&Summary>, scale: f64) -> String {
     if low == high || s.seeds < INTERVAL_SEEDS { mean } else { format!("{mean} [{low}, {high}]") }
 }
 
+/// To one digit.
+fn roughly(number: f64) -> String {
+    format!("~{}", format!("{number:.0e}").parse().unwrap_or(number))
+}
+
 impl Page<'_> {
     /// For people.
     pub fn layout(&self) -> Layout {
         let Page { case, answer, .. } = self;
         let mut page = Layout::new(&format!("tune for {}", case.system.word));
-        page.lead(&format!("{}, --seeds {:?}", case.load.about(), answer.seeds));
+        page.verdict = self.is_provisional().then(|| (Tone::Warn, "provisional".to_string()));
+        let load = Load { rate: case.clients().rate, ..case.load };
+        page.lead(&format!("{}, --seeds {:?}", load.about(), answer.seeds));
         page.lead(&format!("{}: {}", self.args.machine.name(), about(&case.machine.hardware)));
+        self.args.machine.guessed().inspect(|guessed| page.lead(guessed));
         page.section(const { head("recommended") }, self.recommended());
         page.section(const { head("price") }, self.prices());
         page.section(const { head("troubles") }, self.troubles());
@@ -103,17 +117,32 @@ impl Page<'_> {
             ));
         }
         parts.extend(self.why_not("Today's setting", today));
-        let rate = self.case.clients().rate;
+        self.doubts(best).into_iter().map(Part::Text).chain(parts).collect()
+    }
+
+    fn is_provisional(&self) -> bool {
+        self.answer.seeds.end - self.answer.seeds.start < SEEDS_SURE
+    }
+
+    /// What has to be read before a recommendation.
+    fn doubts(&self, best: &Price) -> Vec<String> {
+        let (rate, mut all) = (self.case.clients().rate, Vec::new());
         if !best.keeps_up {
-            parts.push(Part::Text(format!(
-                "This cluster does not keep up with {rate} writes a second, whatever its time-outs."
-            )));
+            all.push(format!(
+                "This cluster does not keep up with {rate} writes a second; no time-out mends that."
+            ));
         } else if rate < self.case.load.rate {
-            parts.push(Part::Text(format!(
+            all.push(format!(
                 "Only {rate} writes a second were run: no more can be under way at once."
-            )));
+            ));
         }
-        parts
+        if self.is_provisional() {
+            all.push(format!(
+"Do not use this yet: with fewer than {SEEDS_SURE} seeds, time-outs that are too short often pass. \
+ Typed again, or with more --time or --seeds, it goes on."
+));
+        }
+        all
     }
 
     /// What cost these settings their leader most often, and the first seed of it.
@@ -161,16 +190,17 @@ impl Page<'_> {
                     (system.knobs)(system.usual).iter().map(|_| "none".to_string()).collect();
                 return line(name, none, ["-"; 3].map(String::from));
             };
-            let writes = if price.keeps_up {
-                interval(price.write_p99.as_ref(), 1.0)
-            } else {
-                "falls behind".into()
+            let writes = match &price.write_p99 {
+                _ if !price.keeps_up => "falls behind".to_string(),
+                Some(few) if few.seeds < CALM_RUNS_SURE => roughly(few.mean),
+                many => interval(many.as_ref(), 1.0),
             };
-            let figures = [
-                interval(price.no_leader.as_ref(), 1e3),
-                interval(Some(&price.needless), 1.0),
-                writes,
-            ];
+            let needless = if price.needless_calm > 0.0 {
+                roughly(price.monthly()[0])
+            } else {
+                interval(Some(&price.needless), 1.0)
+            };
+            let figures = [interval(price.no_leader.as_ref(), 1e3), needless, writes];
             line(
                 name,
                 (system.knobs)(price.timing).into_iter().map(|(_, value)| value).collect(),
@@ -187,7 +217,7 @@ impl Page<'_> {
         let all = [
             ("recommended", self.answer.best().map(|best| best.timing)),
             (now, Some(*today)),
-            ("advised", advice.timing),
+            ("by the book", advice.timing),
         ];
         all.into_iter()
             .filter_map(|(name, timing)| Some((name, self.answer.price(timing?))))
@@ -204,9 +234,9 @@ impl Page<'_> {
     fn prices(&self) -> Vec<Part> {
         let named = self.named().into_iter().map(|(name, price)| (name.to_string(), Some(price)));
         let told = format!(
-            "Means with 95 % intervals. No leader: after a crash. Needless elections: from these \
-             troubles at these rates; a 0 of so many seeds is less than {}. Clients are a round \
-             trip away.",
+            "Means with 95 % intervals. No leader: after a crash. Needless elections: from the \
+             troubles below; where none was seen, up to {} may have gone unseen. With ~: rough, \
+             from a few calm runs. Writes: in calm runs, by clients a round trip away.",
             figure(self.unseen_monthly())
         );
         let withheld = [self.case.system.no_leader, self.case.system.writes].into_iter().flatten();
@@ -221,15 +251,15 @@ impl Page<'_> {
         let mut rows = vec![row(["", "because", "a month"])];
         rows[0].extend(named.iter().map(|(name, _)| (*name).to_string()));
         for (at, test) in self.case.tests().iter().enumerate() {
-            let Test::Trouble(_, trouble) = test else { continue };
-            let did = |Met { lost, no_ack }: &Met| {
-                format!(
-                    "{} ({} s)",
-                    lost.len(),
-                    no_ack.as_ref().map_or("-".into(), |s| format!("{:.2}", s.mean / 1e3))
-                )
+            let mut line = match test {
+                Test::Calm => row(["none", "the machine's own tails", "-"]),
+                Test::Crash => continue,
+                Test::Trouble(_, one) => row([&one.to_string(), one.why, &figure(one.monthly)]),
             };
-            let mut line = row([&trouble.to_string(), trouble.why, &figure(trouble.monthly)]);
+            let did = |Met { lost, seeds, no_ack }: &Met| {
+                let silent = no_ack.as_ref().map_or("-".into(), |s| format!("{:.2}", s.mean / 1e3));
+                format!("{}/{seeds} ({silent} s)", lost.len())
+            };
             line.extend(named.iter().map(|(_, price)| did(&price.met[at])));
             rows.push(line);
         }
@@ -252,7 +282,7 @@ impl Page<'_> {
     fn plane(&self) -> Plane {
         let spot = |price: &Price| Spot {
             x: waited_ms(price).map(|ms| ms / 1e3),
-            y: [price.needless.mean, price.needless.ci[0], price.needless.ci[1]],
+            y: price.monthly(),
             marks: self.marks(price),
             name: (self.case.system.settings)(price.timing),
         };
@@ -264,7 +294,7 @@ impl Page<'_> {
     }
 
     fn advice(&self) -> Vec<Part> {
-        let mut parts = vec![Part::Text(self.answer.advice.text.clone())];
+        let mut parts = vec![Part::Text(format!("By the book: {}", self.answer.advice.text))];
         let Some(advised) = self.answer.advice.timing.map(|timing| self.answer.price(timing))
         else {
             return parts;
@@ -305,6 +335,7 @@ impl Page<'_> {
             "keeps_up": price.keeps_up,
             "no_leader_ms": price.no_leader.as_ref().map(summary),
             "needless_per_month": summary(&price.needless),
+            "needless_calm_per_month": price.needless_calm,
             "write_p99_ms": price.write_p99.as_ref().map(summary),
             "lost": lost.collect::<serde_json::Map<_, _>>(),
             "again": self.witness(price).map(|(_, again)| again),
@@ -325,6 +356,7 @@ impl Page<'_> {
         json!({
             "system": system.word,
             "seeds": format!("{:?}", answer.seeds),
+            "provisional": self.is_provisional(),
             "rate": self.case.clients().rate,
             "recommended": answer.best().map(of),
             "today": of(answer.price(answer.today)),

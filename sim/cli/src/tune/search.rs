@@ -1,6 +1,7 @@
 //! Which settings are tried. A system's candidates are a ladder of election time-outs. It is climbed until
 //! one holds, each rung first under two seeds, which is enough for most to fail; then the rungs around that
-//! one, today's settings and those that the system's makers advise get their prices under all seeds.
+//! one get rough prices. All seeds go to the best of them, to today's settings, and to those that the
+//! system's makers advise.
 //!
 //! What would move the answer is the same climb in a case that differs in one thing, from the recommended
 //! rung on: each of those changes is for the worse.
@@ -38,6 +39,15 @@ impl Answer {
         holding.min_by(|a, b| waited_ms(a)[0].total_cmp(&waited_ms(b)[0]))
     }
 
+    /// The place of a price that is shown by name, and has not had all seeds.
+    fn unconfirmed(&self) -> Option<usize> {
+        let named = [self.best().map(|best| best.timing), Some(self.today), self.advice.timing];
+        let all = (self.seeds.end - self.seeds.start) as usize;
+        self.prices
+            .iter()
+            .position(|price| named.contains(&Some(price.timing)) && price.needless.seeds < all)
+    }
+
     /// The price of today's or of advised settings.
     pub fn price(&self, timing: Timing) -> &Price {
         self.prices.iter().find(|price| price.timing == timing).expect("they were tried")
@@ -45,7 +55,7 @@ impl Answer {
 
     /// Whether no other settings are at least as good in both, and better in one.
     pub fn is_on_front(&self, price: &Price) -> bool {
-        let both = |price: &Price| [waited_ms(price)[0], price.needless.mean];
+        let both = |price: &Price| [waited_ms(price)[0], price.monthly()[0]];
         let own = both(price);
         !self
             .prices
@@ -64,6 +74,7 @@ pub fn waited_ms(price: &Price) -> [f64; 3] {
 /// One round.
 pub fn answer(bench: &Bench<'_>, case: &Case, today: Timing) -> Result<Answer, Halt> {
     bench.prepare(case)?;
+    bench.vet(case)?;
     let machine = &case.machine.hardware;
     let mut ladder = (case.system.candidates)();
     // Votes have to come back before the next election begins.
@@ -78,9 +89,13 @@ pub fn answer(bench: &Bench<'_>, case: &Case, today: Timing) -> Result<Answer, H
     tried.extend([today].into_iter().chain(advice.timing));
     tried.sort_by_key(|t| (t.election.min, t.heartbeat, t.election.max, t.tick));
     tried.dedup();
-    let prices = bench.prices(case, &tried)?;
+    let prices = bench.rough().prices(case, &tried)?;
     let mut answer =
         Answer { seeds: bench.seeds.clone(), prices, today, advice, moves: Vec::new() };
+    // With all seeds the best may fail, and another one be the best.
+    while let Some(at) = answer.unconfirmed() {
+        answer.prices[at] = bench.prices(case, &[answer.prices[at].timing])?.remove(0);
+    }
     let Some(best) = answer.best().map(|price| price.timing) else { return Ok(answer) };
     ladder.retain(|timing| timing.election.min >= best.election.min && *timing != best);
     ladder.insert(0, best);
@@ -88,7 +103,7 @@ pub fn answer(bench: &Bench<'_>, case: &Case, today: Timing) -> Result<Answer, H
         let bench = Bench { dir: bench.dir.join(format!("other_{word}")), ..bench.clone() };
         bench.prepare(&case)?;
         let price = match climb(&bench, &case, &ladder)? {
-            Some(timing) => bench.prices(&case, &[timing])?.pop(),
+            Some(timing) => bench.rough().prices(&case, &[timing])?.pop(),
             None => None,
         };
         answer.moves.push((change, price));
@@ -99,7 +114,8 @@ pub fn answer(bench: &Bench<'_>, case: &Case, today: Timing) -> Result<Answer, H
 /// The first of these settings that holds.
 fn climb(bench: &Bench<'_>, case: &Case, ladder: &[Timing]) -> Result<Option<Timing>, Halt> {
     for timing in ladder {
-        if bench.holds(case, *timing, 2)? && bench.holds(case, *timing, u64::MAX)? {
+        let holds = |seeds| bench.holds(case, *timing, seeds);
+        if holds(2)? && holds(16)? && holds(u64::MAX)? {
             return Ok(Some(*timing));
         }
     }

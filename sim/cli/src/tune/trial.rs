@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 
 use kernel::outcome::exit;
+use kernel::run::Options;
 use kernel::study::advice::Cell;
 use kernel::study::statistics::Summary;
 
@@ -60,6 +61,8 @@ impl From<Failure> for Halt {
 pub struct Met {
     /// Seeds in which it cost the leader.
     pub lost: Vec<u64>,
+    /// Of how many.
+    pub seeds: usize,
     /// How long no write was acknowledged, ms.
     pub no_ack: Option<Summary>,
 }
@@ -71,8 +74,10 @@ pub struct Price {
     pub timing: Timing,
     /// Time without a leader after a crash, ms.
     pub no_leader: Option<Summary>,
-    /// Needless elections in a month.
+    /// Needless elections in a month, by troubles.
     pub needless: Summary,
+    /// And at the rate of calm runs, which are seconds long: an order of magnitude.
+    pub needless_calm: f64,
     /// Of calm runs, ms.
     pub write_p99: Option<Summary>,
     /// Whether writes were answered as fast as they were to come.
@@ -82,6 +87,12 @@ pub struct Price {
 }
 
 impl Price {
+    /// All needless elections of a month, and the ends of the troubles' interval.
+    pub fn monthly(&self) -> [f64; 3] {
+        [self.needless.mean, self.needless.ci[0], self.needless.ci[1]]
+            .map(|n| n + self.needless_calm)
+    }
+
     /// Whether nothing cost the leader in any seed.
     pub fn holds(&self) -> bool {
         self.met.iter().all(|met| met.lost.is_empty())
@@ -104,21 +115,46 @@ pub struct Bench<'a> {
 }
 
 impl Bench<'_> {
-    /// Writes the files of a case, and refuses a trouble that is no fault.
+    /// Writes the files of a case.
     pub fn prepare(&self, case: &Case) -> Result<(), Failure> {
         std::fs::create_dir_all(&self.dir).map_err(|why| Failure::io(&self.dir, &why))?;
         let file = |name: &str| self.dir.join(format!("{name}.toml"));
         for (name, text) in case.files() {
             write_whole(&file(&name), &text)?;
         }
-        for test in case.tests() {
-            let Test::Trouble(_, trouble) = &test else { continue };
-            if let Err(why) = self.session.scenario(&file(&test.name()).to_string_lossy(), &[]) {
-                let why = why.text.split_once("fault.0.").map_or(&*why.text, |(_, why)| why);
-                return Err(Failure::usage(format!("--survive '{trouble}': {why}")));
+        Ok(())
+    }
+
+    /// Refuses a named trouble that is no fault, or that does not strike: anything would live through it.
+    pub fn vet(&self, case: &Case) -> Result<(), Failure> {
+        let patient = (case.system.candidates)().pop().expect("there are candidates");
+        for (at, trouble) in case.survive.iter().enumerate() {
+            let wrong = |why: &str| {
+                let why = why.split_once("fault.0.").map_or(why, |(_, why)| why);
+                Failure::usage(format!("--survive '{trouble}': {why}"))
+            };
+            let test = Test::Trouble(at, trouble.clone());
+            let sets: Vec<_> =
+                KEYS.map(String::from).into_iter().zip(case.cell(&test, patient)).collect();
+            let file = self.dir.join(format!("{}.toml", test.name()));
+            let scenario = self
+                .session
+                .scenario(&file.to_string_lossy(), &sets)
+                .map_err(|why| wrong(&why.text))?;
+            let outcome = kernel::run::run(&scenario, self.session.registry, &Options::seed(0));
+            if outcome.map_err(|why| wrong(&why))?.faults.iter().all(|fault| fault.fired == 0) {
+                return Err(wrong("it strikes nobody"));
             }
         }
         Ok(())
+    }
+
+    /// The same with an eighth of the seeds, and four at least: enough for a picture.
+    pub fn rough(&self) -> Bench<'_> {
+        Bench {
+            seeds: self.first((self.seeds.end - self.seeds.start).div_ceil(8).max(4)),
+            ..self.clone()
+        }
     }
 
     /// The first so many seeds.
@@ -176,7 +212,12 @@ impl Bench<'_> {
             |test| if let Test::Trouble(_, one) = test { Some(one.lasts) } else { None },
         );
         for test in tests.iter().rev() {
-            if !self.lost(&self.run(case, test, &[timing], few.seeds_of(test))?[0]).is_empty() {
+            let seeds = if matches!(test, Test::Calm) {
+                few.rough().seeds_of(test)
+            } else {
+                few.seeds.clone()
+            };
+            if !self.lost(&self.run(case, test, &[timing], seeds)?[0]).is_empty() {
                 return Ok(false);
             }
         }
@@ -203,6 +244,7 @@ impl Bench<'_> {
             let (calm, crash) = (&tables[0][at], &tables[1][at]);
             let met = |(test, cells): (&Test, &Vec<Cell>)| Met {
                 lost: if matches!(test, Test::Crash) { Vec::new() } else { self.lost(&cells[at]) },
+                seeds: cells[at].values[0].len(),
                 no_ack: summary(&cells[at], Column::NoAck),
             };
             let met: Vec<Met> = tests.iter().zip(&tables).map(met).collect();
@@ -216,12 +258,8 @@ impl Bench<'_> {
                 timing: *timing,
                 no_leader: Summary::of(&outages.copied().collect::<Vec<_>>())
                     .filter(|_| case.system.no_leader.is_none()),
-                needless: monthly(
-                    &self.seeds,
-                    hourly[0].max(hourly[1]),
-                    &case.troubles(),
-                    &met[2..],
-                ),
+                needless_calm: hourly[0].max(hourly[1]) * 24.0 * DAYS,
+                needless: monthly(&self.seeds, &case.troubles(), &met[2..]),
                 write_p99: summary(calm, Column::WriteP99).filter(|_| case.system.writes.is_none()),
                 keeps_up: calm
                     .mean(Column::WriteMean as usize)
@@ -233,13 +271,13 @@ impl Bench<'_> {
     }
 }
 
-/// Needless elections in a month, seed by seed: those of calm hours, and one each time a trouble comes that
+/// Needless elections in a month, seed by seed: one each time a trouble comes that
 /// cost the leader in that seed.
-fn monthly(seeds: &Range<u64>, calm_hourly: f64, troubles: &[Trouble], met: &[Met]) -> Summary {
+fn monthly(seeds: &Range<u64>, troubles: &[Trouble], met: &[Met]) -> Summary {
     let of_seed = |seed: u64| {
         let lost =
             troubles.iter().zip(met).filter(|(_, met)| met.lost.binary_search(&seed).is_ok());
-        lost.fold(calm_hourly * 24.0 * DAYS, |sum, (trouble, _)| sum + trouble.monthly)
+        lost.fold(0.0, |sum, (trouble, _)| sum + trouble.monthly)
     };
     Summary::of(&seeds.clone().map(of_seed).collect::<Vec<_>>()).expect("there is a seed")
 }
@@ -252,8 +290,7 @@ mod tests {
     fn a_month_has_each_trouble_as_often_as_it_comes_and_wins() {
         let troubles =
             ["pause 1s 8/month", "disk_stall 1s"].map(|text| Trouble::parse(text).unwrap());
-        let met = [vec![5], vec![5, 6]].map(|lost| Met { lost, no_ack: None });
-        assert_eq!(monthly(&(4..8), 0.0, &troubles, &met).mean, 8.0 / 4.0 + 30.0 / 2.0);
-        assert_eq!(monthly(&(0..1), 0.5, &troubles, &met).mean, 360.0);
+        let met = [vec![5], vec![5, 6]].map(|lost| Met { lost, seeds: 4, no_ack: None });
+        assert_eq!(monthly(&(4..8), &troubles, &met).mean, 8.0 / 4.0 + 30.0 / 2.0);
     }
 }

@@ -4,7 +4,7 @@
 //! which it cost the leader. That errs upwards: time-outs are drawn once a term, so a term that has lived
 //! through a trouble is likely to live through the same one again, and each seed has a new term.
 //!
-//! Three are assumed of any machine, once a day each, until somebody who knows better names one of that kind.
+//! Three are assumed of any machine, once a day each, unless a worse one of that kind is named.
 
 use std::fmt;
 use std::time::Duration;
@@ -26,6 +26,7 @@ const PERIODS: [(&str, f64); 5] = [
     ("month", 1.0),
     ("year", 1.0 / 12.0),
 ];
+const LASTS_MAX_MS: u64 = 60_000;
 /// Keys of a fault that are the search's to set.
 const TAKEN: [&str; 5] = ["kind", "when", "lasts", "chance", "times"];
 
@@ -63,7 +64,7 @@ impl Trouble {
         if !plain(kind) {
             return Err(format!("`{kind}` is not the word of a fault; `list` names them"));
         }
-        let mut trouble = Trouble::daily(kind, time_within::<1, 60_000>(lasts)?, "--survive");
+        let mut trouble = Trouble::daily(kind, time_within::<1, LASTS_MAX_MS>(lasts)?, "--survive");
         for word in words {
             match word.split_once('=') {
                 Some((key, value)) if plain(key) && !TAKEN.contains(&key) => {
@@ -80,6 +81,11 @@ impl Trouble {
         Ok(trouble)
     }
 
+    /// Whether who lives through this one lives through the other.
+    pub fn covers(&self, other: &Trouble) -> bool {
+        self.kind == other.kind && self.keys == other.keys && self.lasts >= other.lasts
+    }
+
     /// Those that are assumed of a machine.
     pub fn of(machine: &Hardware) -> Vec<Trouble> {
         let late = Duration::from_nanos(machine.timer_lateness.at_ppm(u64::from(ALL)));
@@ -93,7 +99,11 @@ impl Trouble {
             ("pause", 2 * late, "twice the latest timer"),
         ];
         let whole = all.map(|(kind, lasts, why)| {
-            Trouble::daily(kind, Duration::from_millis(lasts.as_millis() as u64), why)
+            Trouble::daily(
+                kind,
+                Duration::from_millis((lasts.as_millis() as u64).min(LASTS_MAX_MS)),
+                why,
+            )
         });
         whole.into_iter().filter(|trouble| !trouble.lasts.is_zero()).collect()
     }
