@@ -21,6 +21,7 @@ use crate::args::{Format, quoted, seed, seeds};
 use crate::interrupt::Interrupt;
 use crate::lanes::runs;
 use crate::ledger::sum;
+use crate::machine::constants::toml_text;
 use crate::progress::Progress;
 use crate::report::Page;
 use crate::session::{Failure, Session, worst, write_whole};
@@ -217,13 +218,6 @@ impl Args {
         }
         Ok(format!("{out}\n[check]\nalways = [{check}]\n"))
     }
-}
-
-/// A text as TOML has it.
-fn toml_text(text: &str) -> String {
-    let escaped =
-        text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\t', "\\t");
-    format!("\"{escaped}\"")
 }
 
 /// Runs the storm.

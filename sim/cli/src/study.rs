@@ -55,6 +55,7 @@ use asked::Asked;
 pub use keep::update_results;
 use kept_runs::{Opened, Row, Store};
 use page::Page;
+pub use page::interval;
 use question::Question;
 use tasks::Task;
 

@@ -119,12 +119,12 @@ impl Constants {
     pub fn text(&self, head: &str) -> String {
         let mut out: String = head.lines().map(|line| format!("# {line}\n")).collect();
         for Constant { name, value, about, origin, fitted_on } in &self.all {
-            let rows: Vec<String> = fitted_on.iter().map(|row| quoted(row)).collect();
+            let rows: Vec<String> = fitted_on.iter().map(|row| toml_text(row)).collect();
             out += &format!(
                 "\n[{name}]\nvalue = {}\nabout = {}\norigin = {}\nfitted_on = [{}]\n",
-                quoted(value),
-                quoted(about),
-                quoted(origin),
+                toml_text(value),
+                toml_text(about),
+                toml_text(origin),
                 rows.join(", ")
             );
         }
@@ -133,7 +133,7 @@ impl Constants {
 }
 
 /// A text as TOML has it: as JSON does, but for one character.
-pub fn quoted(text: &str) -> String {
+pub fn toml_text(text: &str) -> String {
     serde_json::Value::from(text).to_string().replace('\u{7f}', "\\u007f")
 }
 

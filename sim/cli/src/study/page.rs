@@ -194,7 +194,7 @@ impl<'a> Page<'a> {
         for (i, cell) in self.table.cells.iter().enumerate() {
             let mut row = vec![self.marks(i)];
             row.extend(cell.params.iter().cloned());
-            row.extend(columns.clone().map(|c| interval(cell, c, scales[c].1)));
+            row.extend(columns.clone().map(|c| interval(cell.summaries[c].as_ref(), scales[c].1)));
             row.push(self.finished.failed[i].to_string());
             rows.push(row);
         }
@@ -393,8 +393,9 @@ fn seeds_of(cell: &Cell) -> usize {
     cell.summaries.iter().flatten().map(|s| s.seeds).max().unwrap_or(0)
 }
 
-fn interval(cell: &Cell, column: usize, scale: f64) -> String {
-    let Some(s) = &cell.summaries[column] else { return "-".to_string() };
+/// A mean with its interval, in units of `scale`.
+pub fn interval(summary: Option<&Summary>, scale: f64) -> String {
+    let Some(s) = summary else { return "-".to_string() };
     let [mean, low, high] = [s.mean, s.ci[0], s.ci[1]].map(|n| figure(n / scale));
     if low == high || s.seeds < INTERVAL_SEEDS { mean } else { format!("{mean} [{low}, {high}]") }
 }

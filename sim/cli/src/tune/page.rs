@@ -7,7 +7,7 @@ use std::path::Path;
 
 use host::unit::{show, show_span};
 use kernel::study::column::figure;
-use kernel::study::statistics::{INTERVAL_SEEDS, Summary};
+use kernel::study::statistics::Summary;
 use serde_json::{Value, json};
 
 use super::Args;
@@ -21,6 +21,7 @@ use crate::layout::{Layout, Part};
 use crate::machine::about;
 use crate::machine::load::Load;
 use crate::plane::{Plane, Spot};
+use crate::study::interval;
 use crate::table::row;
 use crate::words::head;
 
@@ -51,12 +52,6 @@ pub fn line(case: &Case, answer: &Answer) -> String {
         (case.system.settings)(best.timing).replace('\n', "  ")
     });
     format!("seeds {:?}: {told}", answer.seeds)
-}
-
-fn interval(summary: Option<&Summary>, scale: f64) -> String {
-    let Some(s) = summary else { return "-".to_string() };
-    let [mean, low, high] = [s.mean, s.ci[0], s.ci[1]].map(|n| figure(n / scale));
-    if low == high || s.seeds < INTERVAL_SEEDS { mean } else { format!("{mean} [{low}, {high}]") }
 }
 
 /// To one digit.
