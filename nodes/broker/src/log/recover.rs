@@ -160,10 +160,10 @@ pub(crate) async fn open_segment(
 
 /// Where the log begins, and the first offsets of its segments, ascending. Those from before the beginning
 /// were to be dropped, and are.
-async fn bases(disk: &Disk, place: &Place) -> io::Result<(Start, Vec<i64>)> {
+async fn bases(disk: &Disk, place: &Place, names: Vec<String>) -> io::Result<(Start, Vec<i64>)> {
     let folder = folder(place);
     let (mut start, mut bases) = (Start::default(), Vec::new());
-    for name in disk.list(&folder).await? {
+    for name in names {
         if name == start_file(place) {
             start = Start::read(disk, place).await?;
         }
@@ -232,15 +232,18 @@ pub(crate) async fn recover(
     (interval, salts): (u64, Rng),
     producers: Producers,
 ) -> io::Result<Recovered> {
-    let (start, bases) = bases(disk, place).await?;
+    let names = disk.list(&folder(place)).await?;
+    let moved = names.iter().any(|name| name.starts_with(&start_file(place)));
+    let (start, bases) = bases(disk, place, names).await?;
     let mut replay = start.replay(place, producers)?;
     let mut writer =
         Writer { disk: disk.clone(), place: place.clone(), salts, interval, open: None };
     let (mut segments, mut torn) = (Vec::new(), 0);
     let Some((last, closed)) = bases.split_last() else {
         let base = start.base;
-        if base > 0 {
-            // That it begins there may be known to the process that died alone.
+        if moved {
+            // That it begins there, and that its segments are gone, may be known to the process that died
+            // alone.
             disk.sync_dir().await?;
         }
         let start = start.within(base, disk, place).await?;

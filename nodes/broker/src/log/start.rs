@@ -46,6 +46,11 @@ pub(super) fn start_file(place: &Place) -> String {
     folder(place) + "start"
 }
 
+/// Its name while it is written.
+fn begun_start_file(place: &Place) -> String {
+    start_file(place) + ".begun"
+}
+
 fn damaged(place: &Place) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", start_file(place)))
 }
@@ -131,8 +136,7 @@ impl Start {
 
     /// Makes that the beginning, durably.
     pub(super) async fn write(&self, disk: &Disk, place: &Place) -> io::Result<()> {
-        let name = start_file(place);
-        let begun = format!("{name}.begun");
+        let (name, begun) = (start_file(place), begun_start_file(place));
         let file = disk.open(&begun, OpenMode::Fresh).await?;
         file.append(LOG, Bytes::from(self.encode()).into()).await?;
         file.sync(LOG).await?;
@@ -202,6 +206,8 @@ impl Inner {
             state.segments.iter().map(|s| s.base).collect()
         };
         writer.open = None;
+        // Without any file it would pass for a new log, of which a start syncs nothing.
+        writer.disk.open(&begun_start_file(&self.place), OpenMode::CreateIfMissing).await?;
         drop_segments(&writer.disk, &self.place, gone.iter().rev()).await?;
         Start::anew(base).write(&writer.disk, &self.place).await?;
         let mut state = self.state();

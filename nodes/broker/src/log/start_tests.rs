@@ -234,6 +234,26 @@ proptest! {
     }
 }
 
+/// The process dies while it begins anew, and the next one finds an empty log. Then the power fails.
+#[test]
+fn a_log_that_was_found_empty_stays_so() {
+    for (ahead, budget, names) in [0, 5].into_iter().flat_map(|ahead| {
+        (0..10).flat_map(move |budget| (0..10).map(move |names| (ahead, budget, names)))
+    }) {
+        let (machine, mut bench) = log_of(1);
+        machine.with_budget(budget);
+        let log = bench.log.clone();
+        let mut work = Box::pin(log.begin_anew(2 + ahead));
+        assert!(at_once(work.as_mut()).is_none());
+        bench.commit();
+        let found = Bench::open(&machine.after(false), &small()).unwrap();
+        let loss = Loss { names, bytes: 0, garbage: false };
+        let again = Bench::open(&found.machine.after_loss(Some(loss)), &small()).unwrap();
+        let span = |bench: &Bench| bench.log.start()..bench.log.end();
+        assert_eq!(span(&again), span(&found), "after {budget} operations, {loss:?}");
+    }
+}
+
 /// A log of so many batches of two records, in segments of a few.
 fn log_of(batches: i32) -> (TestMachine, Bench) {
     let (machine, mut bench) = fresh(&small());
