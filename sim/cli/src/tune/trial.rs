@@ -158,7 +158,7 @@ impl Bench<'_> {
     }
 
     /// The first so many seeds.
-    fn first(&self, count: u64) -> Range<u64> {
+    pub fn first(&self, count: u64) -> Range<u64> {
         self.seeds.start..self.seeds.end.min(self.seeds.start.saturating_add(count))
     }
 
