@@ -126,7 +126,9 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
     }
     let profile = constants.text(&format!("A machine with {}.", about(&constants.hardware)));
     if let Some(path) = &args.out {
+        let replaced = if path.exists() { ", in place of what was there" } else { "" };
         write_whole(path, &profile)?;
+        err(&format!("profile written to {}{replaced}\n", path.display()));
     }
     let page = page::Page { args, survey: &survey, constants: &constants, base: &base, notes };
     let program = session.registry.program();
