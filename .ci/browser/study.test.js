@@ -33,7 +33,7 @@ looks(report("tune", 0, "tune --for tikv --rate 10/s --seeds 0..3", "--out", scr
 
 // Whether a figure misses its aim is the machine's matter.
 const compared = scratch("compare.html");
-const small = "compare --runs 2 --steady 2s --slower-syncs 0ms --slower-links 0ms --report".split(" ");
+const small = "compare --runs 2 --kills 2 --steady 2s --slower-syncs 0ms --slower-links 0ms --report".split(" ");
 const done = spawnSync("target/release/wavetank", [...small, compared], { encoding: "utf8" });
 assert.ok([0, 5].includes(done.status), done.stderr);
 

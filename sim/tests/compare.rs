@@ -11,7 +11,8 @@ use crate::program::{json, scratch};
 fn both_sides_meet_the_same_kills_and_changes() {
     let dir = scratch("compare");
     let all =
-        json(&format!("compare {} --runs 2 --steady 3s --rate 40/s", dir.display())).remove(0);
+        json(&format!("compare {} --runs 2 --kills 3 --steady 3s --rate 40/s", dir.display()))
+            .remove(0);
     assert!(is_empty(&dir));
     assert!(all["profile"].as_str().unwrap().contains("Measured on "));
     for side in ["real", "simulated"] {
@@ -23,6 +24,9 @@ fn both_sides_meet_the_same_kills_and_changes() {
         // Nobody stands before a time-out less a heartbeat, after one of three kills at least.
         assert!(run(0, "elections", 1) >= 2.0 && run(0, "no_leader", 1) > 25.0, "{side}: {all}");
         assert!((10.0..500.0).contains(&run(0, "log_bytes", 1)), "{side}: {all}");
+        // Clients keep their pace, and are never ahead of it.
+        let rate = all["compared"][0]["rate"][side].as_f64().unwrap();
+        assert!((4.0..50.0).contains(&rate), "{side}: {all}");
     }
 }
 

@@ -1,13 +1,14 @@
 //! `compare`: whether the models predict this machine. One scenario is run by real processes (`real`) and in
-//! simulation, with the same code of node and clients: steady writes, then `kill -9` of three leaders in
-//! turn. The simulation knows nothing of the real runs, only what `probe` measures between them. Then syncs
-//! are made slower, and then links; what that does is simulated first, from the profile and the size of the
-//! change.
+//! simulation, with the same code of node and clients: steady writes, then `kill -9` of one leader after
+//! the other. The simulation knows nothing of the real runs, only what `probe` measures between them. Then
+//! syncs are made slower, and then links; what that does is simulated first, from the profile and the size
+//! of the change.
 //!
 //! Members share this machine's disk, so syncs are measured as they will come: from all at once.
 //!
 //! Left out: members on several machines, and power losses.
 
+mod cores;
 mod member;
 mod network;
 mod page;
@@ -37,7 +38,7 @@ pub use member::{MemberArgs, real_member};
 use network::Links;
 use page::{Both, Page};
 pub use real::{RunArgs, real_run};
-use script::{Change, Figures, Script};
+use script::{Change, Run, Script};
 
 /// What each measuring may write.
 const PROBED: Size = Size(320_000_000);
@@ -45,7 +46,7 @@ const PROBED: Size = Size(320_000_000);
 /// `compare`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "It takes about four minutes, on a machine that does nothing else. Exit code 5: a figure \
+    after_help = "It takes about eight minutes, on a machine that does nothing else. Exit code 5: a figure \
                         is off by more than its aim."
 )]
 pub struct Args {
@@ -66,6 +67,10 @@ pub struct Args {
     /// How long each run writes before the first kill, 1s to 10min.
     #[arg(long, value_name = "TIME", default_value = "8s", value_parser = time_within::<1_000, 600_000>)]
     pub steady: Duration,
+    /// Leaders that are killed in each run, 1 to 100: with few, split votes decide the figures.
+    #[arg(long, value_name = "N", default_value_t = 12)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub kills: u32,
     /// The first change: each sync takes so much longer, up to 100ms; 0ms leaves it out.
     #[arg(long, value_name = "TIME", default_value = "8ms", value_parser = time_within::<0, 100>)]
     pub slower_syncs: Duration,
@@ -105,7 +110,8 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
     if args.dir.is_none() {
         std::fs::create_dir_all(&dir).map_err(|why| Failure::io(&dir, &why))?;
     }
-    let (script, load) = (Script { steady: args.steady, election: timing.election.max }, args.load);
+    let script = Script { steady: args.steady, election: timing.election.max, kills: args.kills };
+    let load = args.load;
     let logs = load.members * load.rate * load.value.0 * (script.duration().as_secs() + 1);
     let interrupt = Interrupt::listen()?;
     let scratch =
@@ -136,17 +142,21 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
 impl Comparison<'_> {
     fn all(&self, machine: &mut Constants) -> Result<Vec<Both>, Failure> {
         let (args, none) = (self.args, Change::default());
+        let mut changes = vec![
+            Change { syncs: args.slower_syncs, ..none },
+            Change { links: args.slower_links, ..none },
+        ];
+        changes.retain(|change| *change != none);
+        let runs = (1 + changes.len() as u64) * args.runs;
+        let each = (self.script.boot() + self.script.duration()).as_secs() + 1;
+        err(&format!("{runs} real runs of {each} s each: {} min\n", (runs * each).div_ceil(60)));
         self.put(machine)?;
         let real = match args.profile {
             Some(_) => self.real_runs(none)?,
             None => self.measuring(machine)?,
         };
         let mut all = vec![Both { change: none, real, simulated: self.simulated(machine)? }];
-        let changes = [
-            Change { syncs: args.slower_syncs, ..none },
-            Change { links: args.slower_links, ..none },
-        ];
-        for change in changes.into_iter().filter(|change| *change != none) {
+        for change in changes {
             let simulated = self.simulated(&change.of(machine))?;
             err(&format!("{}: predicted {}\n", change.about(), page::line(&simulated)));
             all.push(Both { change, real: self.real_runs(change)?, simulated });
@@ -155,7 +165,7 @@ impl Comparison<'_> {
     }
 
     /// Real runs, with the machine measured before each: what it does changes from minute to minute.
-    fn measuring(&self, machine: &mut Constants) -> Result<Vec<Figures>, Failure> {
+    fn measuring(&self, machine: &mut Constants) -> Result<Vec<Run>, Failure> {
         let peers = free_addresses(1).map_err(|why| Failure::io(Path::new("loopback"), &why))?;
         let _echo = Echo::at(&peers[0])?;
         let Load { members, value, rate } = self.args.load;
@@ -177,11 +187,11 @@ impl Comparison<'_> {
         Ok(real)
     }
 
-    fn real_runs(&self, change: Change) -> Result<Vec<Figures>, Failure> {
+    fn real_runs(&self, change: Change) -> Result<Vec<Run>, Failure> {
         (0..self.args.runs).map(|run| self.real_run(change, run)).collect()
     }
 
-    fn real_run(&self, change: Change, run: u64) -> Result<Figures, Failure> {
+    fn real_run(&self, change: Change, run: u64) -> Result<Run, Failure> {
         self.goes_on()?;
         let order = RunArgs {
             dir: self.scratch.path.clone(),
@@ -200,7 +210,7 @@ impl Comparison<'_> {
         Ok(figures)
     }
 
-    fn simulated(&self, machine: &Constants) -> Result<Vec<Figures>, Failure> {
+    fn simulated(&self, machine: &Constants) -> Result<Vec<Run>, Failure> {
         self.put(machine)?;
         let one = |seed| {
             self.goes_on()

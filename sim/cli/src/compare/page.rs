@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::Args;
 use super::network::Links;
-use super::script::{Change, FIGURES, Figures, KILLS};
+use super::script::{Change, FIGURES, Run};
 use crate::html::Tone;
 use crate::layout::{Layout, MISSED, Part};
 use crate::machine::about;
@@ -29,9 +29,9 @@ pub struct Both {
     /// What was changed.
     pub change: Change,
     /// By real processes.
-    pub real: Vec<Figures>,
+    pub real: Vec<Run>,
     /// By seeds from 0 on.
-    pub simulated: Vec<Figures>,
+    pub simulated: Vec<Run>,
 }
 
 /// One figure of them.
@@ -53,8 +53,11 @@ impl Row {
 }
 
 /// One figure of some runs, sorted.
-fn column(runs: &[Figures], at: usize) -> Vec<f64> {
-    let mut all: Vec<f64> = runs.iter().map(|run| run[at]).collect();
+fn column(runs: &[Run], at: usize) -> Vec<f64> {
+    sorted(runs.iter().map(|run| run.figures[at]).collect())
+}
+
+fn sorted(mut all: Vec<f64>) -> Vec<f64> {
     all.sort_by(f64::total_cmp);
     all
 }
@@ -64,7 +67,7 @@ fn median(sorted: &[f64]) -> f64 {
 }
 
 /// Some runs in a few words.
-pub fn line(runs: &[Figures]) -> String {
+pub fn line(runs: &[Run]) -> String {
     let [p50, p99, without] = [0, 1, 2].map(|at| figure(median(&column(runs, at))));
     format!("write p50 {p50} ms, p99 {p99} ms, no leader {without} ms")
 }
@@ -83,6 +86,41 @@ impl Both {
             };
             Row { off: median(&simulated) - median(&real), real, simulated, spread, aim }
         })
+    }
+
+    /// Writes a second, real and simulated.
+    fn rates(&self) -> [f64; 2] {
+        [&self.real, &self.simulated]
+            .map(|runs| median(&sorted(runs.iter().map(|run| run.rate).collect())))
+    }
+
+    /// What a real write took of the cores, and waited for them.
+    fn cores_ms(&self) -> Option<[f64; 2]> {
+        let all: Vec<[f64; 2]> = self.real.iter().map(|run| run.cores_ms).collect::<Option<_>>()?;
+        Some([0, 1].map(|at| median(&sorted(all.iter().map(|both| both[at]).collect()))))
+    }
+
+    /// The table, and what is not judged.
+    fn parts(&self) -> Vec<Part> {
+        let [real, simulated] = self.rates().map(figure);
+        let mut parts = vec![
+            self.table(),
+            Part::Text(format!("Writes a second: {real} real, {simulated} simulated.")),
+        ];
+        if self.change != Change::default() {
+            let predicted = format!("With {}: predicted first, then run.", self.change.about());
+            parts.insert(0, Part::Text(predicted));
+        }
+        let p50 = &self.rows()[0];
+        if let Some([ran, waited]) = self.cores_ms().filter(|_| p50.off < -p50.aim) {
+            let [off, ran, waited] = [-p50.off, ran, waited].map(figure);
+            parts.push(Part::Text(format!(
+                "Simulated writes are {off} ms too quick. There the store takes no processor time \
+                 beyond that of syncs, round trips and wakings. For each real write the threads \
+                 of members and clients together ran for {ran} ms, and waited {waited} ms for a core."
+            )));
+        }
+        parts
     }
 
     fn table(&self) -> Part {
@@ -137,7 +175,8 @@ impl Page<'_> {
 
     /// For people.
     pub fn layout(&self) -> Layout {
-        let (mut page, Args { runs, steady, profile, .. }) = (Layout::new("compare"), self.args);
+        let (mut page, Args { runs, steady, kills, profile, .. }) =
+            (Layout::new("compare"), self.args);
         let (missed, all) = (self.missed(), self.all.len() * FIGURES.len());
         let tone = if missed == 0 { Tone::Good } else { Tone::Warn };
         page.verdict = Some((tone, format!("{} of {all} figures within their aim", all - missed)));
@@ -153,33 +192,21 @@ impl Page<'_> {
             about(&self.machine.hardware)
         ));
         for both in &self.all {
-            let predicted =
-                Part::Text(format!("With {}: predicted first, then run.", both.change.about()));
-            match (both.change.syncs.is_zero(), both.change.links.is_zero()) {
-                (true, true) => page.section(const { head("as it is") }, [both.table()]),
-                (false, _) => {
-                    page.section(const { head("slower syncs") }, [predicted, both.table()])
-                }
-                (_, false) => {
-                    page.section(const { head("slower links") }, [predicted, both.table()])
-                }
-            }
+            let heading = match (both.change.syncs.is_zero(), both.change.links.is_zero()) {
+                (true, true) => const { head("as it is") },
+                (false, _) => const { head("slower syncs") },
+                (_, false) => const { head("slower links") },
+            };
+            page.section(heading, both.parts());
         }
         let method = format!(
             "Medians of {runs} runs each way, with the least and the greatest. A run writes for \
-             {}, which gives the latencies; then {KILLS} leaders are killed in turn, and no_leader \
+             {}, which gives the latencies; then {kills} leaders are killed in turn, and no_leader \
              is the time for each. The aim is {SPREADS} times what two real runs differ on \
              average, and after a change {} %.",
             show(*steady),
             100.0 * SHARE
         );
-        let too_quick = |both: &Both| both.rows()[..2].iter().any(|row| row.off < -row.aim);
-        let quick = self.all.iter().any(too_quick).then(|| {
-            "Simulated writes are too quick. One thing that the models leave out does that: the \
-             store's code takes no processor time there, while real members and clients wait for \
-             each other on this machine's cores."
-                .to_string()
-        });
         let few =
             (*runs < 5).then(|| "So few runs say little, of the spread above all.".to_string());
         let shared = profile.as_ref().map(|_| {
@@ -189,7 +216,7 @@ impl Page<'_> {
         });
         page.section(
             const { head("method") },
-            [method].into_iter().chain(few).chain(quick).chain(shared).map(Part::Text),
+            [method].into_iter().chain(few).chain(shared).map(Part::Text),
         );
         page
     }
@@ -205,7 +232,13 @@ impl Page<'_> {
         };
         let both = |both: &Both| {
             let figures: Map<_, _> = FIGURES.iter().zip(both.rows()).map(figure).collect();
-            json!({"change": both.change.about(), "figures": figures})
+            let [real, simulated] = both.rates();
+            json!({
+                "change": both.change.about(),
+                "figures": figures,
+                "rate": {"real": real, "simulated": simulated},
+                "cores_ms": both.cores_ms().map(|[ran, waited]| json!({"ran": ran, "waited": waited})),
+            })
         };
         json!({
             "links": self.links.word(),
@@ -225,8 +258,9 @@ mod tests {
     #[test]
     fn the_aim_is_the_spread_of_real_runs_and_after_a_change_a_quarter() {
         // Pairs differ by 2, 4 and 6.
-        let real = vec![[98.0; 5], [104.0; 5], [100.0; 5]];
-        let simulated = vec![[94.0, 106.1, 125.0, 74.0, 100.0]];
+        let run = |figures| Run { figures, ..Run::default() };
+        let real = [[98.0; 5], [104.0; 5], [100.0; 5]].map(run).to_vec();
+        let simulated = vec![run([94.0, 106.1, 125.0, 74.0, 100.0])];
         let mut both = Both { change: Change::default(), real, simulated };
         assert_eq!(both.rows().map(|row| row.is_within()), [true, false, false, false, true]);
         both.change.syncs = Duration::from_millis(8);

@@ -24,10 +24,11 @@ use kernel::scenario::Scenario;
 use kernel::workload::Client;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use super::cores::Threads;
 use super::member::{end_with_parent, members};
 use super::network::{Links, Network};
 use super::relay::relay;
-use super::script::{Change, FILE, Figures, KILLS, Script};
+use super::script::{Change, FILE, Run, Script};
 use crate::machine::shape::{HALF, P99};
 use crate::probe::samples::Samples;
 use crate::progress::meanwhile;
@@ -50,14 +51,16 @@ pub struct RunArgs {
 
 impl RunArgs {
     /// Has it run by another process. That and all its members have ended when this returns.
-    pub fn in_a_process(&self, stop: &AtomicBool) -> Result<Figures, Failure> {
+    pub fn in_a_process(&self, stop: &AtomicBool) -> Result<Run, Failure> {
         let failed = |why| Failure::io(Path::new("a real run"), &why);
         let mut command = self.between.apart(std::env::current_exe().map_err(failed)?);
-        let (Script { steady, election }, Change { syncs, links }) = (self.script, self.change);
+        let (Script { steady, election, kills }, Change { syncs, links }) =
+            (self.script, self.change);
         let times =
             [("steady", steady), ("election", election), ("syncs", syncs), ("links", links)];
         command.arg("real-run").arg(&self.dir).args(["--between", self.between.word()]);
         command.args(times.map(|(flag, time)| format!("--{flag}={}", show(time))));
+        command.arg(format!("--kills={kills}"));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.process_group(0).spawn().map_err(failed)?;
         let mut leash = child.stdin.take();
@@ -134,7 +137,7 @@ pub fn real_run(session: &Session, args: &RunArgs) -> Result<i32, Failure> {
     Ok(exit::OK)
 }
 
-fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Figures> {
+fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Run> {
     let (script, count) = (args.script, scenario.cluster.hosts as usize);
     let network = Network::new(args.between, count)?;
     let reach = |address: &String| match args.change.links {
@@ -149,7 +152,8 @@ fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Figures> {
     let clients: Vec<Machine> = (1..=workload.clients()).map(machine).collect::<io::Result<_>>()?;
     let load = workload.start();
     thread::sleep(script.boot());
-    let begun = Instant::now();
+    let processes: Vec<u32> = running.iter().map(Child::id).chain([std::process::id()]).collect();
+    let (idle, begun) = (Threads::of(&processes), Instant::now());
     let until = |time: Duration| thread::sleep(time.saturating_sub(begun.elapsed()));
     for (number, machine) in (0..).zip(&clients) {
         let client = Client::real(machine.host(), members(0, &reached), number);
@@ -157,10 +161,14 @@ fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Figures> {
     }
     until(script.steady);
     let steady = std::mem::take(&mut SEEN.lock().writes_ns);
-    let writes =
-        Samples::of(&steady).ok_or_else(|| io::Error::other("no write was acknowledged"))?;
+    let cores_ns = Threads::of(&processes).since(&idle);
+    let writes = Samples::of(&steady).ok_or_else(|| {
+        let (steady, hint) =
+            (show(script.steady), "try a longer time-out by --now, or a lower --rate");
+        io::Error::other(format!("no write was acknowledged in {steady}; {hint}"))
+    })?;
     let mut kills = 0;
-    for number in 0..KILLS {
+    for number in 0..script.kills {
         until(script.kill(number));
         let Some(leader) = SEEN.lock().leader else { continue };
         kills += 1;
@@ -186,7 +194,12 @@ fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Figures> {
     }
     let [p50, p99, without] =
         [writes.at(HALF), writes.at(P99), nanos(without / kills.max(1))].map(|ns| ns as f64 / 1e6);
-    Ok([p50, p99, without, elections as f64, log_bytes as f64 / 1e3])
+    let count = steady.len() as f64;
+    Ok(Run {
+        figures: [p50, p99, without, elections as f64, log_bytes as f64 / 1e3],
+        rate: count / script.steady.as_secs_f64(),
+        cores_ms: cores_ns.map(|both| both.map(|ns| ns as f64 / 1e6 / count)),
+    })
 }
 
 /// Starts a member, which listens at its own addresses and reaches the others at these.

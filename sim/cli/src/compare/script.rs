@@ -10,6 +10,7 @@ use std::time::Duration;
 use host::unit::{nanos, parse_duration, show, show_span};
 use kernel::outcome::Outcome;
 use kernel::run::Options;
+use serde::{Deserialize, Serialize};
 
 use crate::machine::constants::Constants;
 use crate::machine::load::{Clients, Load};
@@ -18,8 +19,6 @@ use crate::tune::systems::Timing;
 
 /// The scenario's file.
 pub const FILE: &str = "compared.toml";
-/// Leaders that are killed in a run.
-pub const KILLS: u32 = 3;
 /// What is measured: its name, and its unit. Time without a leader is that for each kill.
 pub const FIGURES: [(&str, &str); 5] = [
     ("write_p50", "ms"),
@@ -29,8 +28,16 @@ pub const FIGURES: [(&str, &str); 5] = [
     ("log_bytes", "kB"),
 ];
 
-/// What a run came to, in that order.
-pub type Figures = [f64; 5];
+/// What a run came to.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Run {
+    /// Those of [`FIGURES`].
+    pub figures: [f64; 5],
+    /// Writes a second that were acknowledged before the first kill.
+    pub rate: f64,
+    /// For each of those, ms that real threads ran, and that they waited for a core.
+    pub cores_ms: Option<[f64; 2]>,
+}
 
 /// When what happens.
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -41,6 +48,9 @@ pub struct Script {
     /// The upper election time-out, by which all else goes.
     #[arg(long, value_parser = parse_duration)]
     pub election: Duration,
+    /// Leaders that are killed.
+    #[arg(long)]
+    pub kills: u32,
 }
 
 /// What is made slower.
@@ -91,7 +101,7 @@ impl Script {
 
     /// How long the load lasts.
     pub fn duration(&self) -> Duration {
-        self.kill(KILLS)
+        self.kill(self.kills)
     }
 
     /// As a scenario's file.
@@ -105,7 +115,7 @@ impl Script {
                 "\n[[fault]]\nkind = \"crash\"\non = \"leader\"\nwhen = \"{when}\"\nlasts = \"{down}\"\n"
             )
         };
-        let kills: String = (0..KILLS).map(kill).collect();
+        let kills: String = (0..self.kills).map(kill).collect();
         format!(
             r#"title = "Steady writes, then leaders are killed"
 profile = "machine.toml"
@@ -120,7 +130,7 @@ snapshot_every = 1000000000
     }
 
     /// What a seed of the scenario in this folder comes to.
-    pub fn simulate(&self, session: &Session, dir: &Path, seed: u64) -> Result<Figures, Failure> {
+    pub fn simulate(&self, session: &Session, dir: &Path, seed: u64) -> Result<Run, Failure> {
         let run = |duration: Duration| {
             let sets = [("duration".to_string(), show(duration))];
             let scenario = session.scenario(&dir.join(FILE).to_string_lossy(), &sets)?;
@@ -139,13 +149,14 @@ snapshot_every = 1000000000
             let number = outcome.measure(word).map(|measure| measure.number());
             number.ok_or_else(|| Failure::data(format!("seed {seed} has not measured {word}")))
         };
-        Ok([
+        let figures = [
             of(&steady, "write_p50")?,
             of(&steady, "write_p99")?,
             of(&whole, "no_leader_total")?
                 / whole.faults.iter().map(|fault| fault.fired).sum::<u64>().max(1) as f64,
             of(&whole, "elections")?,
             of(&whole, "wal_bytes_max")? / 1e3,
-        ])
+        ];
+        Ok(Run { figures, rate: of(&steady, "acks")? / self.steady.as_secs_f64(), cores_ms: None })
     }
 }
