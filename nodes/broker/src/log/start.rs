@@ -207,7 +207,11 @@ impl Inner {
         };
         writer.open = None;
         // Without any file it would pass for a new log, of which a start syncs nothing.
-        writer.disk.open(&begun_start_file(&self.place), OpenMode::CreateIfMissing).await?;
+        match writer.disk.open(&begun_start_file(&self.place), OpenMode::CreateIfMissing).await {
+            // There will be room once the segments are gone.
+            Err(error) if !is_full(&error) => return Err(error),
+            _ => {}
+        }
         drop_segments(&writer.disk, &self.place, gone.iter().rev()).await?;
         Start::anew(base).write(&writer.disk, &self.place).await?;
         let mut state = self.state();
