@@ -27,10 +27,10 @@ use crate::configs::Configs;
 use crate::{death, measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures elections: elections, terms that began; needless_elections, those that began after \
-     the first leader while no node was down or paused and no link cut, nor had been for a second; \
-     leader_changes; no_leader_total and no_leader_max, all the time and the longest time without \
-     a leader, from the first leader to the end of the settling",
+    "measures elections: elections, terms that began; reelections, those that began after the \
+     first leader; needless_elections, those of them while no node was down or paused and no link \
+     cut, nor had been for a second; leader_changes; no_leader_total and no_leader_max, all the \
+     time and the longest time without a leader, from the first leader to the end of the settling",
     plain::<Elections>,
 );
 
@@ -264,6 +264,7 @@ fn disturbs(fact: &Fact<'_>) -> bool {
 struct Elections {
     leadership: Leadership,
     elections: u64,
+    reelections: u64,
     needless: u64,
     changes: u64,
     gaps: Gaps,
@@ -277,6 +278,7 @@ impl Default for Elections {
         Elections {
             leadership: Leadership::default(),
             elections: 0,
+            reelections: 0,
             needless: 0,
             changes: 0,
             gaps: Gaps::default(),
@@ -296,6 +298,7 @@ impl Elections {
 
     fn tally(&mut self, turn: &Turn, disturbed: bool) {
         self.elections += u64::from(turn.term_began);
+        self.reelections += u64::from(turn.term_began && turn.had_leader);
         self.needless += u64::from(turn.begins_without_need() && !disturbed);
         self.changes += u64::from(turn.leader_changed);
     }
@@ -320,6 +323,7 @@ impl Check for Elections {
         vec![
             count("needless_elections", self.needless),
             count("elections", self.elections),
+            count("reelections", self.reelections),
             count("leader_changes", self.changes),
             time("no_leader_total", total),
             time("no_leader_max", longest),
@@ -418,7 +422,7 @@ mod tests {
         let later = Turn { had_leader: true, ..first };
         check.tally(&first, false);
         check.tally(&later, true);
-        assert_eq!((check.elections, check.needless), (2, 0));
+        assert_eq!((check.elections, check.reelections, check.needless), (2, 1, 0));
         check.tally(&later, false);
         check.tally(&Turn::default(), false);
         assert_eq!((check.elections, check.needless), (3, 1));

@@ -6,6 +6,7 @@
 /// (name, meaning) of every measure.
 pub(crate) const MEASURES: &[(&str, &str)] = &[
     ("elections", "Terms that some node stood for. Asking beforehand (pre-vote) begins no term."),
+    ("reelections", "Elections after the first leader, whatever caused them and whoever won."),
     (
         "needless_elections",
         "Elections after the first leader that nothing had caused: no node was down or paused and no \
