@@ -7,6 +7,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
@@ -44,6 +45,9 @@ pub(crate) struct Tap {
     host: usize,
     /// Of the next poll.
     cause: Mutex<Cause>,
+    /// A timer has woken it since its last poll. That stays the cause, whatever else comes while it is held
+    /// up: a message that happened to arrive meanwhile has not made a time-out run out.
+    rang: AtomicBool,
     waker: Mutex<Waker>,
 }
 
@@ -51,13 +55,19 @@ impl Tap {
     /// For a task that is being spawned.
     pub(crate) fn new(host: usize) -> Arc<Tap> {
         let cause = Mutex::new(cause_on(host).unwrap_or_default());
-        Arc::new(Tap { host, cause, waker: Mutex::new(Waker::noop().clone()) })
+        Arc::new(Tap {
+            host,
+            cause,
+            rang: AtomicBool::new(false),
+            waker: Mutex::new(Waker::noop().clone()),
+        })
     }
 
     /// One poll of the task.
     #[cold]
     pub(crate) fn poll(self: &Arc<Tap>, task: &mut BoxFuture, waker: &Waker) -> Poll<()> {
         locked(&self.waker).clone_from(waker);
+        self.rang.store(false, Ordering::Relaxed);
         RUNNING.set(Some((self.host, *locked(&self.cause))));
         let _polling = Polling(self);
         task.as_mut().poll(&mut Context::from_waker(&Waker::from(self.clone())))
@@ -76,7 +86,9 @@ impl Drop for Polling<'_> {
 
 impl Wake for Tap {
     fn wake(self: Arc<Tap>) {
-        if let Some(cause) = cause_on(self.host) {
+        if let Some(cause) = cause_on(self.host)
+            && !self.rang.fetch_or(cause == Cause::Timer, Ordering::Relaxed)
+        {
             *locked(&self.cause) = cause;
         }
         locked(&self.waker).wake_by_ref();
