@@ -33,8 +33,11 @@ fn both_sides_meet_the_same_kills_and_changes() {
 #[test]
 fn a_signal_leaves_no_member_and_no_file() {
     let dir = scratch("compare-signal");
-    let compare =
-        at_work(&["compare", "--profile", "ssd_lan", "--links", "loopback"], &dir, "n3/wal");
+    let compare = at_work(
+        &["compare", "--profile", "ssd_lan", "--links", "loopback", "--for", "etcd"],
+        &dir,
+        "n3/wal",
+    );
     let running = || {
         let lines = std::fs::read_dir("/proc").unwrap().flatten();
         let lines = lines

@@ -101,6 +101,18 @@ fn heartbeats_come_from_timers_and_their_answers_from_heartbeats() {
     }
 }
 
+/// In this seed a client's request reaches a node that stands still, and is there when it goes on.
+#[test]
+fn a_time_out_that_ran_out_during_a_stall_is_not_blamed_on_a_message() {
+    let events = trace("stalled", "swarm --seed 4");
+    let late = |e: &&Value| e["name"] == "thread_late";
+    let stalled: Vec<_> = events.iter().filter(late).map(|e| (&e["pid"], &e["ts"])).collect();
+    let then =
+        |e: &&Value| e["name"] == "election_timeout" && stalled.contains(&(&e["pid"], &e["ts"]));
+    let causes: Vec<&Value> = events.iter().filter(then).map(|e| &e["args"]["cause"]).collect();
+    assert!(!causes.is_empty() && causes.iter().all(|cause| *cause == "timer"), "{causes:?}");
+}
+
 #[test]
 fn a_long_run_stays_small_keeps_its_fault_and_counts_what_it_leaves_out() {
     let page = written("long", "run leader_crash --report");
@@ -141,6 +153,16 @@ fn a_sweep_has_the_same_failures_on_its_page_when_resumed_or_merged() {
     typed(&sweep("0..9", "resumed"));
     assert_eq!(cards(sweep("0..30", "resumed")), whole);
     assert_eq!(cards(format!("merge {dir}/whole {dir}/resumed --out {dir}/merged")), whole);
+}
+
+#[test]
+fn a_file_of_another_kind_is_not_replaced() {
+    let file = scratch("recorded-kept").join("mine.toml");
+    fs::write(&file, "mine").unwrap();
+    for line in ["run leader_crash --report", "run leader_crash --perfetto", "tune --report"] {
+        assert_eq!(typed(&format!("{line} {}", file.display())).status.code(), Some(64), "{line}");
+    }
+    assert_eq!(fs::read_to_string(file).unwrap(), "mine");
 }
 
 #[test]

@@ -268,4 +268,13 @@ fn any_key_of_any_scenario_is_varied_on_any_machine() {
     assert_eq!(p50(format!("{STUDY} --scenario {dir}/mine.toml {one} {asked}")), [5.0, 6.0]);
     crate::program::refused(&["study", STUDY, "--vary", "hots=3,5"], 64, "hosts");
     crate::program::refused(&["study", "leader_crash"], 64, "--vary");
+    for twice in [
+        "spawn_logging_fsync --fsync 5ms",
+        "leader_crash --rtt 30ms --vary link_latency=1ms..2ms,4ms..5ms",
+        "leader_crash --vary heartbeat=25ms,75ms --set cluster.config.heartbeat=50ms",
+        "leader_crash --vary heartbeat=25ms,75ms cluster.config.heartbeat=30ms,40ms",
+    ] {
+        let line: Vec<&str> = ["study"].into_iter().chain(twice.split(' ')).collect();
+        crate::program::refused(&line, 64, "is set by every cell");
+    }
 }

@@ -8,9 +8,9 @@ use crate::program::{command, golden, json_lines, refused, run, scratch, wavetan
 /// Exit code and answer of a small question.
 fn tuned(name: &str, more: &[&str]) -> (Option<i32>, Value) {
     let out = scratch(name).display().to_string();
-    let output = wavetank(
-        &[&["tune", "--seeds=0..6", "--rate=20/s", "--format=json", "--out", &out], more].concat(),
-    );
+    let seeds = more.iter().all(|one| !one.starts_with("--seeds")).then_some("--seeds=0..6");
+    let usual = ["tune", "--rate=20/s", "--format=json", "--out", &out];
+    let output = wavetank(&[&usual, seeds.as_slice(), more].concat());
     (output.status.code(), json_lines(&output.stdout).pop().unwrap_or_else(|| panic!("{output:?}")))
 }
 
@@ -37,6 +37,18 @@ fn a_stall_that_is_to_be_survived_moves_the_answer_and_its_seed_shows_why() {
     let again = run(today["again"].as_str().unwrap().split_once(" run ").unwrap().1);
     assert_eq!(again["verdict"], "shown");
     assert_eq!(again["measures"]["leader_changes"].as_f64(), Some(1.0));
+}
+
+/// All stand still for longer than any of today's time-outs, and in some seeds the leader wins again.
+#[test]
+fn an_election_counts_whoever_wins_it() {
+    let now = "--now=heartbeat=40ms,election=200ms";
+    let (_, said) = tuned("tune-again", &[now, "--survive=pause 1s on=each", "--seeds=14..20"]);
+    let (lost, again) = (&said["today"]["lost"]["pause_1"], &said["today"]["again"]);
+    assert_eq!(*lost, serde_json::json!([14, 15, 16, 17, 18, 19]));
+    let line = again.as_str().unwrap().split_once(" run ").unwrap().1;
+    let kept = |seed| run(&line.replace("--seed 14", &format!("--seed {seed}")));
+    assert!((14..20).map(kept).any(|run| run["measures"]["leader_changes"].as_f64() == Some(0.0)));
 }
 
 #[test]
@@ -78,6 +90,7 @@ fn what_cannot_be_asked_is_refused() {
     refused(&["tune", "--out", &out, "--survive", "disk_stal 1s"], 64, "disk_stall");
     refused(&["tune", "--for", "etcd", "--value", "2MB"], 64, "etcd takes 1536KiB at most");
     refused(&["tune", "--out", &out, "--survive", "pause 5s on=there"], 64, "strikes nobody");
+    refused(&["tune", "--out", &out, "--survive", "link_holds 1s on=each"], 64, "no others");
     refused(&["tune", "--rtt", "30"], 64, "30ms");
     refused(&["tune", "--rtt", "2s"], 64, "450ms at most");
     refused(&["tune", "--report", "no/such/page.html"], 74, "no/such/page.html");

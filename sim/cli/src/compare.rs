@@ -32,7 +32,7 @@ use crate::probe::survey::{Plan, Survey};
 use crate::probe::{Echo, Scratch, free_addresses};
 use crate::session::{Failure, Session, writable, write_whole};
 use crate::terminal::{Paint, err, out};
-use crate::tune::systems::STORE;
+use crate::tune::systems::{self, System};
 
 pub use member::{MemberArgs, real_member};
 use network::Links;
@@ -57,8 +57,12 @@ pub struct Args {
     pub profile: Option<String>,
     #[command(flatten)]
     pub load: Load,
-    /// The members' settings: `heartbeat=100ms,election=1s` [default: those of the store].
+    /// Set the store up as `tune` does for this system: store, etcd, consul, nomad, kraft, tikv.
+    #[arg(long = "for", value_name = "SYSTEM", default_value = "store", value_parser = systems::named)]
+    pub system: &'static System,
+    /// The members' settings: `heartbeat=100ms,election=1s`, or the system's own [default: its defaults].
     #[arg(long, value_name = "KEY=VALUE,...", value_parser = setting, value_delimiter = ',')]
+    #[arg(allow_hyphen_values = true)]
     pub now: Vec<(String, String)>,
     /// Runs each way, 2 to 100.
     #[arg(long, value_name = "N", default_value_t = 5)]
@@ -101,8 +105,8 @@ struct Comparison<'a> {
 /// Runs both ways, and prints them side by side.
 pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
     has_node(session)?;
-    args.report.as_deref().map_or(Ok(()), writable)?;
-    let timing = STORE.today(&args.now)?;
+    args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
+    let timing = (args.system.ours)(args.system.today(&args.now)?);
     let mut machine = MachineArgs { profile: args.profile.clone(), ..MachineArgs::default() }
         .constants(session)?;
     let links = Links::choose(args.links)?;
@@ -119,16 +123,24 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
     // The same clients throughout: enough for the slowest.
     let slowest = Change { syncs: args.slower_syncs, links: args.slower_links }.of(&machine);
     let clients = load.clients(&slowest.hardware);
-    write_whole(&scratch.path.join(script::FILE), &script.scenario(&load, clients, timing))?;
+    write_whole(
+        &scratch.path.join(script::FILE),
+        &script.scenario(&load, clients, args.system, timing),
+    )?;
     let comparison = Comparison { session, args, scratch, script, links, stop: interrupt.stop() };
-    let all = comparison.all(&mut machine);
+    let mut all = Vec::new();
+    let ended = comparison.all(&mut machine, &mut all);
     drop(comparison);
-    if interrupt.came() {
-        err("interrupted\n");
-        return Ok(exit::INTERRUPTED);
+    match (interrupt.came(), all.is_empty()) {
+        (false, _) => ended?,
+        (true, false) => err("interrupted; these are the tables that were done\n"),
+        (true, true) => {
+            err("interrupted before the first table was done\n");
+            return Ok(exit::INTERRUPTED);
+        }
     }
     let page =
-        Page { args, load: Load { rate: clients.rate, ..load }, timing, links, machine, all: all? };
+        Page { args, load: Load { rate: clients.rate, ..load }, timing, links, machine, all };
     if let Some(path) = &args.report {
         page.layout().write(path)?;
     }
@@ -136,11 +148,16 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
         Format::Human => page.layout().text(Paint::stdout()),
         Format::Json => format!("{}\n", page.json()),
     });
-    Ok(if page.missed() == 0 { exit::OK } else { exit::NOT_SHOWN })
+    Ok(match page.missed() {
+        _ if interrupt.came() => exit::INTERRUPTED,
+        0 => exit::OK,
+        _ => exit::NOT_SHOWN,
+    })
 }
 
 impl Comparison<'_> {
-    fn all(&self, machine: &mut Constants) -> Result<Vec<Both>, Failure> {
+    /// Adds table after table.
+    fn all(&self, machine: &mut Constants, all: &mut Vec<Both>) -> Result<(), Failure> {
         let (args, none) = (self.args, Change::default());
         let mut changes = vec![
             Change { syncs: args.slower_syncs, ..none },
@@ -155,13 +172,13 @@ impl Comparison<'_> {
             Some(_) => self.real_runs(none)?,
             None => self.measuring(machine)?,
         };
-        let mut all = vec![Both { change: none, real, simulated: self.simulated(machine)? }];
+        all.push(Both { change: none, real, simulated: self.simulated(machine)? });
         for change in changes {
             let simulated = self.simulated(&change.of(machine))?;
             err(&format!("{}: predicted {}\n", change.about(), page::line(&simulated)));
             all.push(Both { change, real: self.real_runs(change)?, simulated });
         }
-        Ok(all)
+        Ok(())
     }
 
     /// Real runs, with the machine measured before each: what it does changes from minute to minute.

@@ -136,7 +136,7 @@ fn drawn(part: &Part) -> Html {
 
 /// The quantity with which a cell begins, so that `1s..2s` comes after `300ms..600ms`.
 fn sorts_as(cell: &str) -> Option<f64> {
-    let first = cell.split("..").next()?.split(['[', '(', '%']).next()?.trim();
+    let first = cell.split("..").next()?.split(['[', '(', '%']).next()?.trim_matches([' ', '~']);
     let time = || parse_duration(first).ok().map(|time| time.as_secs_f64());
     let size = || parse_size(first).ok().map(|size| size.0 as f64);
     first.parse().ok().filter(|n: &f64| n.is_finite()).or_else(time).or_else(size)
@@ -148,8 +148,8 @@ mod tests {
 
     #[test]
     fn cells_sort_by_what_they_mean() {
-        let cells = ["300ms..600ms", "1s..2s", "76.5 [40.5, 117]", "10KB", "+12 %", "lease", "inf"];
-        let meant = [Some(0.3), Some(1.0), Some(76.5), Some(10_000.0), Some(12.0), None, None];
+        let cells = ["300ms..600ms", "1s..2s", "76.5 [40.5, 117]", "10KB", "+12 %", "~3", "inf"];
+        let meant = [Some(0.3), Some(1.0), Some(76.5), Some(10_000.0), Some(12.0), Some(3.0), None];
         assert_eq!(cells.map(sorts_as), meant);
     }
 }

@@ -53,8 +53,19 @@ impl MachineArgs {
         let open = |text: &String| !text.to_lowercase().contains("p100") && !text.contains("..");
         let name = self.name();
         self.rtt.iter().chain(&self.fsync).any(open).then(|| {
-format!("Percentiles that you did not give are guessed from {name}; `p100 TIME` gives the worst.")
-})
+            format!(
+                "Percentiles that you did not give are guessed from {name}. `p100 TIME` gives the \
+                 worst of a few thousand; what is rarer is for `tune --survive`."
+            )
+        })
+    }
+
+    /// The machine in one line.
+    pub fn about(&self, machine: &Hardware) -> String {
+        match self.rtt.is_some() || self.fsync.is_some() {
+            true => format!("as given: {}", about(machine)),
+            false => format!("{}: {}", self.name(), about(machine)),
+        }
     }
 
     /// The profile that was named, with what was given in place of its own.
@@ -71,20 +82,32 @@ format!("Percentiles that you did not give are guessed from {name}; `p100 TIME` 
     pub fn given(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Failure> {
         let mut given = Vec::new();
         if let Some(text) = &self.rtt {
-            let trip = known("--rtt", text)?.with_median(&base.link_latency);
+            let trip =
+                self.known("--rtt", text, |p| round_trip(base, p))?.with_median(&base.link_latency);
             let all = trip.one_way().completed(&base.link_latency, Tail::Amount);
             given.push(("link_latency", show_quantiles(&all), format!("--rtt {text}")));
         }
         if let Some(text) = &self.fsync {
-            let all = known("--fsync", text)?.completed(&base.disk_sync, Tail::Factor);
+            let known = self.known("--fsync", text, |p| sync(base, p))?;
+            let all = known.completed(&base.disk_sync, Tail::Factor);
             given.push(("disk_sync", show_quantiles(&all), format!("--fsync {text}")));
         }
         Ok(given)
     }
-}
 
-fn known(flag: &str, text: &str) -> Result<Known, Failure> {
-    Known::parse(text, ALLOWED).map_err(|why| Failure::usage(format!("{flag}: {why}")))
+    /// What a flag says. A longer tail alone leaves the rest of a machine that was named as it is, and the
+    /// worst alone says nothing of the rest of any.
+    fn known(
+        &self,
+        flag: &str,
+        text: &str,
+        base: impl Fn(u32) -> Duration,
+    ) -> Result<Known, Failure> {
+        let known =
+            Known::parse(text, ALLOWED).map_err(|why| Failure::usage(format!("{flag}: {why}")))?;
+        let from = if self.profile.is_some() { HALF + 1 } else { ALL };
+        Ok(known.on_top_of(from, |p| nanos(base(p))))
+    }
 }
 
 /// A quantile of the round trip between two hosts.
@@ -122,7 +145,29 @@ pub fn time(ns: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use host::settings::Settings;
+
     use super::*;
+
+    #[test]
+    fn a_longer_tail_leaves_the_rest_of_a_machine_alone() {
+        let mut base = Hardware::default();
+        base.set("disk_sync", "p0 1ms, p50 2ms, p99 8ms, p100 30ms").unwrap();
+        base.set("link_latency", "p0 19ms, p50 20ms, p100 22ms").unwrap();
+        let ms = |profile: Option<&str>, text: &str| {
+            let (profile, given) = (profile.map(String::from), Some(text.to_string()));
+            let (args, mut new) =
+                (MachineArgs { profile, rtt: given.clone(), fsync: given }, base.clone());
+            for (name, value, _) in args.given(&base).unwrap() {
+                new.set(name, &value).unwrap();
+            }
+            [sync, round_trip].map(|of| [HALF, P99].map(|p| of(&new, p).as_millis()))
+        };
+        assert_eq!(ms(None, "p100 1s"), [[2, 8], [40, 41]]);
+        assert_eq!(ms(Some("mine.toml"), "p99 80ms"), [[2, 80], [40, 80]]);
+        assert_eq!(ms(None, "p99 80ms")[0], [20, 80], "nothing else is known of that disk");
+        assert_eq!(ms(Some("mine.toml"), "p99 4ms")[0], [1, 4], "a quicker one");
+    }
 
     #[test]
     fn times_have_three_digits() {

@@ -94,7 +94,7 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
     if args.out.as_ref().is_some_and(|path| !host::text::is_toml(&path.to_string_lossy())) {
         return Err(Failure::usage("--out: the name of a profile's file ends in .toml"));
     }
-    args.out.as_deref().map_or(Ok(()), writable)?;
+    args.out.as_deref().map_or(Ok(()), |path| writable(path, "toml"))?;
     let base = Constants::load(session, args.machine.name())?;
     let (mut constants, mut notes) =
         (args.machine.constants(session)?, Vec::from_iter(args.machine.guessed()));

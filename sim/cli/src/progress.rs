@@ -86,9 +86,12 @@ impl Progress {
         self.draw(|p| line_of_run(&p.name, at_ns, p.total, p.begun.elapsed()));
     }
 
-    /// More of the total has passed, which is one of seconds.
+    /// More of the total has passed, which is one of seconds; or all of it, and the work goes on.
     pub fn waits(&mut self) {
-        self.draw(|p| format!("{}  {} of {} s", p.name, p.begun.elapsed().as_secs(), p.total));
+        self.draw(|p| match p.begun.elapsed().as_secs() {
+            spent if spent > p.total => format!("{}  {spent} s so far", p.name),
+            spent => format!("{}  {spent} of {} s", p.name, p.total),
+        });
     }
 
     fn draw(&mut self, line: impl FnOnce(&Progress) -> String) {

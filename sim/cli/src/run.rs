@@ -98,7 +98,11 @@ fn recorded(
     scenario: &Arc<Scenario>,
     options: &Options,
 ) -> Result<(Outcome, Option<Film>), Failure> {
-    args.report.as_deref().map(writable).transpose()?;
+    if args.report.is_some() && args.report == args.perfetto {
+        return Err(Failure::usage("--report and --perfetto need a file each"));
+    }
+    args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
+    args.perfetto.as_deref().map_or(Ok(()), |path| writable(path, "json"))?;
     let perfetto = args.perfetto.as_deref().map(Perfetto::create).transpose()?;
     let Some(recorder) = Recorder::of(args.report.is_some().then(Film::default), perfetto) else {
         return Ok((with_progress(session, scenario, options, None)?, None));

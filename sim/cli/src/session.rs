@@ -224,8 +224,13 @@ pub fn write_whole(path: &Path, text: &str) -> Result<(), Failure> {
     })
 }
 
-/// Refuses a place where no file can be written, before the work is done that is to fill it.
-pub fn writable(path: &Path) -> Result<(), Failure> {
+/// Refuses a place where no file can be written, before the work is done that is to fill it; and a file that
+/// is there and by its ending of another kind, as the profile that was just read.
+pub fn writable(path: &Path, kind: &str) -> Result<(), Failure> {
+    if path.is_file() && path.extension().is_some_and(|own| !own.eq_ignore_ascii_case(kind)) {
+        let text = format!("{} is there, and is no .{kind} file: name another", path.display());
+        return Err(Failure::usage(text));
+    }
     let tried = match fs::File::create_new(path) {
         Ok(_) => fs::remove_file(path),
         Err(_) if path.is_dir() => Err(std::io::ErrorKind::IsADirectory.into()),

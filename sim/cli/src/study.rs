@@ -147,8 +147,8 @@ struct Order {
     /// Whether somebody named the folder.
     named: bool,
     fresh: bool,
-    /// Where is said what was kept and how long the rest took.
-    tell: fn(&str),
+    /// Whether it is said what was kept, how far the rest is, and how long it took.
+    tells: bool,
     /// How this program is called.
     program: &'static str,
 }
@@ -185,7 +185,7 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Failure> {
     if args.update_results {
         return keep::renew(session, args);
     }
-    args.report.as_deref().map_or(Ok(()), writable)?;
+    args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
     let order = Order::new(session, args)?;
     let interrupt = Interrupt::listen()?;
     let path = order.dir.join("results.jsonl");
@@ -226,7 +226,7 @@ pub fn answer(
 ) -> Result<Option<Finished>, Failure> {
     let args = Args { jobs, ..Args::of(&file.display().to_string()) };
     let order = Order::new(session, &args)?;
-    Order { dir: file.with_extension(""), tell: |_| (), ..order }.run(stop)
+    Order { dir: file.with_extension(""), tells: false, ..order }.run(stop)
 }
 
 /// The file of a heat map; a study with several names the columns of all but the first.
@@ -251,7 +251,7 @@ impl Order {
             dir: args.out.clone().unwrap_or(default),
             named: args.out.is_some(),
             fresh: args.fresh,
-            tell: err,
+            tells: true,
             program: session.registry.program(),
             asked,
         })
@@ -265,7 +265,7 @@ impl Order {
         let Opened { mut store, damaged, foreign } = Store::open(&self.dir, foreign)?;
         if foreign > 0 {
             let (path, runs) = (store.ledger.path.display(), grouped(foreign as u64));
-            (self.tell)(&format!("{path}: {runs} older runs of another build dropped\n"));
+            self.tell(&format!("{path}: {runs} older runs of another build dropped\n"));
         }
         if damaged > 0 {
             let path = store.ledger.path.display();
@@ -280,7 +280,7 @@ impl Order {
         if missing < all {
             let (there, all, path) =
                 (grouped(all - missing), grouped(all), store.ledger.path.display());
-            (self.tell)(&format!("{path}: {there} of {all} runs are there already\n"));
+            self.tell(&format!("{path}: {there} of {all} runs are there already\n"));
         }
         let begun = Instant::now();
         let trouble = self.fill(&mut store, tasks, missing, stop);
@@ -294,7 +294,7 @@ impl Order {
         let seconds = begun.elapsed().as_secs_f64().max(1e-3);
         let (cells, seeds) = (self.keys.len(), self.seeds.end - self.seeds.start);
         let rate = missing as f64 / seconds;
-        (self.tell)(&format!(
+        self.tell(&format!(
             "{}: {cells} cells x {seeds} seeds; {} runs in {seconds:.1} s: {rate:.1} runs/s, {:.2} cells/s\n",
             self.asked.study.name,
             grouped(missing),
@@ -304,6 +304,12 @@ impl Order {
         match finished.table.mismatch(&finished.asked.study) {
             Some(why) => Err(Failure::data(format!("{}: {why}", finished.asked.study.name))),
             None => Ok(Some(finished)),
+        }
+    }
+
+    fn tell(&self, text: &str) {
+        if self.tells {
+            err(text);
         }
     }
 
@@ -368,7 +374,9 @@ impl Order {
             }
             let pace = done as f64 / seeds as f64 / begun.elapsed().as_secs_f64().max(1e-3);
             progress.rename(format!("{name}  {pace:.2} cells/s"));
-            progress.tick(done, failed);
+            if self.tells {
+                progress.tick(done, failed);
+            }
         });
         progress.clear();
         trouble

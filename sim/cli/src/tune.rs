@@ -55,6 +55,7 @@ pub struct Args {
     pub system: &'static System,
     /// Today's settings: `heartbeat=100ms,election=1s`, or the system's own [default: its defaults].
     #[arg(long, value_name = "KEY=VALUE,...", value_parser = setting, value_delimiter = ',')]
+    #[arg(allow_hyphen_values = true)]
     pub now: Vec<(String, String)>,
     /// What the leader is to live through: `disk_stall 1s`, `pause 500ms 4/month`, `link_slow 2s adds=300ms`.
     #[arg(long, value_name = "FAULT TIME", value_parser = Trouble::parse)]
@@ -82,7 +83,7 @@ pub struct Args {
 /// Searches, and prints what it came to.
 pub fn tune(session: &Session, args: &Args) -> Result<i32, Failure> {
     has_node(session)?;
-    args.report.as_deref().map_or(Ok(()), writable)?;
+    args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
     let today = args.system.today(&args.now)?;
     let machine = args.machine.constants(session)?;
     let case =
@@ -91,16 +92,15 @@ pub fn tune(session: &Session, args: &Args) -> Result<i32, Failure> {
     if args.seeds.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
         return Err(Failure::usage("--seeds: 100000 at most"));
     }
-    let name = format!(
-        "{}-{}",
-        args.system.word,
-        &sum(format!("{:?} {today:?}", case.files()).as_bytes())[..8]
-    );
+    // Today's settings are one more cell: runs that were kept under others still count.
+    let files = sum(format!("{:?}", case.files()).as_bytes());
+    let name = format!("{}-{}", args.system.word, &files[..8]);
     let dir = args.out.clone().unwrap_or_else(|| session.state("tune")).join(name);
     std::fs::create_dir_all(&dir).map_err(|why| Failure::io(&dir, &why))?;
     let _alone = lock(&dir)?;
     let interrupt = Interrupt::listen()?;
     interrupt.farewell("interrupted; type it again to go on\n");
+    err(&format!("{}\n", args.machine.about(&case.machine.hardware)));
     let latest = refine(session, args, (&case, today), &dir, &interrupt)?;
     let interrupted = interrupt.came();
     if interrupted {
@@ -133,7 +133,8 @@ fn refine(
     let rounds =
         args.seeds.clone().map_or_else(|| ROUNDS.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
     let (begun, stop, mut latest) = (Instant::now(), AtomicBool::new(false), None);
-    let mut progress = Progress::new("tune", args.time.as_secs());
+    let mut progress =
+        Progress::new("tune", if args.seeds.is_some() { 0 } else { args.time.as_secs() });
     for seeds in rounds {
         let answered = latest.is_some();
         let over =

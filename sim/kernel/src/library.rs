@@ -343,6 +343,12 @@ fn resolve(key: &str, known: &[&str]) -> Result<String, LoadError> {
     }
 }
 
+/// The whole name of the key that `--set` takes this one for, if it is one.
+pub fn whole_key(scenario: &Scenario, key: &str) -> Option<String> {
+    let known: Vec<&str> = scenario.effective.iter().map(|e| e.key.as_str()).collect();
+    resolve(key, &known).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

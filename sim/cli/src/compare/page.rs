@@ -17,12 +17,15 @@ use crate::machine::about;
 use crate::machine::constants::Constants;
 use crate::machine::load::Load;
 use crate::table::row;
-use crate::tune::systems::Timing;
+use crate::tune::systems::{STORE, Timing};
 use crate::words::head;
 
 /// The aims.
 const SPREADS: f64 = 1.5;
 const SHARE: f64 = 0.25;
+/// Below these the page warns of chance.
+const RUNS_SURE: u64 = 5;
+const KILLS_SURE: u64 = 50;
 
 /// Runs of one machine, both ways.
 pub struct Both {
@@ -191,6 +194,16 @@ impl Page<'_> {
             profile.as_deref().unwrap_or("measured"),
             about(&self.machine.hardware)
         ));
+        if self.args.system.word != STORE.word {
+            let word = self.args.system.word;
+            page.lead(&format!("Both sides are our store, set up as `tune --for {word}` does."));
+        }
+        if *runs < RUNS_SURE || runs * u64::from(*kills) < KILLS_SURE {
+            page.lead(&format!(
+                "Too few to judge by: with less than {RUNS_SURE} runs and {KILLS_SURE} kills in \
+                 all, figures miss and meet their aims by chance."
+            ));
+        }
         for both in &self.all {
             let heading = match (both.change.syncs.is_zero(), both.change.links.is_zero()) {
                 (true, true) => const { head("as it is") },
@@ -207,17 +220,12 @@ impl Page<'_> {
             show(*steady),
             100.0 * SHARE
         );
-        let few =
-            (*runs < 5).then(|| "So few runs say little, of the spread above all.".to_string());
         let shared = profile.as_ref().map(|_| {
             "Real members share one disk and have no wire between them. A profile of one writer, or of other \
              links, is not of this cluster; without --profile it is measured."
                 .to_string()
         });
-        page.section(
-            const { head("method") },
-            [method].into_iter().chain(few).chain(shared).map(Part::Text),
-        );
+        page.section(const { head("method") }, [method].into_iter().chain(shared).map(Part::Text));
         page
     }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::machine::constants::Constants;
 use crate::machine::load::{Clients, Load};
 use crate::session::{Failure, Session};
-use crate::tune::systems::Timing;
+use crate::tune::systems::{System, Timing};
 
 /// The scenario's file.
 pub const FILE: &str = "compared.toml";
@@ -105,9 +105,15 @@ impl Script {
     }
 
     /// As a scenario's file.
-    pub fn scenario(&self, load: &Load, clients: Clients, timing: Timing) -> String {
-        let [boot, duration, down, heartbeat] =
-            [self.boot(), self.duration(), self.down(), timing.heartbeat].map(show);
+    pub fn scenario(
+        &self,
+        load: &Load,
+        clients: Clients,
+        system: &System,
+        timing: Timing,
+    ) -> String {
+        let [boot, duration, down, heartbeat, tick] =
+            [self.boot(), self.duration(), self.down(), timing.heartbeat, timing.tick].map(show);
         let (tables, election) = (load.tables(clients, 100_000_000), show_span(timing.election));
         let kill = |number| {
             let when = show(self.kill(number));
@@ -115,6 +121,7 @@ impl Script {
                 "\n[[fault]]\nkind = \"crash\"\non = \"leader\"\nwhen = \"{when}\"\nlasts = \"{down}\"\n"
             )
         };
+        let own = system.config_lines();
         let kills: String = (0..self.kills).map(kill).collect();
         format!(
             r#"title = "Steady writes, then leaders are killed"
@@ -124,8 +131,9 @@ duration = "{duration}"
 
 {tables}heartbeat = "{heartbeat}"
 election_timeout = "{election}"
+tick = "{tick}"
 snapshot_every = 1000000000
-{kills}"#
+{own}{kills}"#
         )
     }
 

@@ -40,7 +40,7 @@ impl SweepPage {
         registry: &'static Registry,
         scenarios: usize,
     ) -> Result<SweepPage, Failure> {
-        writable(path)?;
+        writable(path, "html")?;
         Ok(SweepPage { path: path.into(), registry, scenarios, parts: Vec::new() })
     }
 

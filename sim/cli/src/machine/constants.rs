@@ -4,6 +4,8 @@
 //!
 //! Left out: comments of the copied file, and rows that its constants were fitted on once they are replaced.
 
+use std::path::Path;
+
 use host::settings::Settings;
 use host::unit::show_quantiles;
 use kernel::doc::{Doc, Reader, Value};
@@ -37,6 +39,19 @@ impl Constants {
     /// Those of a profile, by its name or path.
     pub fn load(session: &Session, name: &str) -> Result<Constants, Failure> {
         if !host::text::is_toml(name) {
+            let (file, is_word) =
+                (format!("{name}.toml"), session.library.profile_text(name).is_ok());
+            if !is_word && Path::new(&file).is_file() {
+                return Err(Failure::usage(format!(
+                    "--profile: a file goes by its whole name, `{file}`"
+                )));
+            }
+            if !is_word && Path::new(name).is_file() {
+                return Err(Failure::usage(format!(
+                    "--profile: `{name}` is no .toml file; `probe --fio` and `probe --ping` make \
+                     one of those programs' output"
+                )));
+            }
             // A word that is none is told with its nearest.
             session.library.profile_text(name)?;
         }

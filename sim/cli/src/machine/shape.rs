@@ -57,7 +57,9 @@ impl Known {
         for part in text.split([',', ';']).map(str::trim).filter(|part| !part.is_empty()) {
             let rest = part.strip_prefix(['p', 'P']).unwrap_or_default();
             let Some((p, value)) = rest.split_once([' ', '=', ':']) else {
-                return Err(format!("`{part}` is no quantile; write for example \"p99 40ms\""));
+                return Err(format!(
+                    "`{part}` is no quantile; write \"p99 40ms\", or p100 for the worst"
+                ));
             };
             let Ratio(ppm) = parse_ratio(&format!("{p}%"))?;
             let ns = bounded(value)?;
@@ -81,6 +83,16 @@ impl Known {
             *ns = most;
         }
         Known(all)
+    }
+
+    /// If nothing is known below that quantile, and what is known first is worse than in the base: the same
+    /// with the base's quantiles before it.
+    pub fn on_top_of(self, from: u32, base: impl Fn(u32) -> u64) -> Known {
+        let ((first, ns), _) = self.ends();
+        if first < from || ns < base(first) {
+            return self;
+        }
+        Known::of(TOLD.into_iter().filter(|p| *p < first).map(|p| (p, base(p))).chain(self.0))
     }
 
     /// The same round trips with a median, which follows from the base's ways if it is not known.

@@ -135,7 +135,8 @@ fn ping(text: &str) -> Found {
     let share = text.split_once("% packet loss").or(text.split_once("% loss"));
     let share = share.and_then(|(before, _)| before.rsplit([' ', '(']).next()?.parse::<f64>().ok());
     let lost = share.filter(|share| *share > 0.0).map_or(String::new(), |share| {
-        format!("; {share} % were lost, which no profile has: `tune` takes it as link_lossy")
+        let flag = format!("--survive 'link_lossy 10s loss={share:.2}%'");
+        format!("; {share} % were lost, which no profile has: give `tune` {flag}")
     });
     if let Some(samples) = Samples::of(&trips) {
         return Ok((samples.less(0), counted(samples.count(), "round trips") + &lost));

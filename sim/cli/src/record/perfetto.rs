@@ -4,7 +4,8 @@
 //! of their own.
 //!
 //! Nothing is left out, and nothing is kept but frames under way: events are written as they come, one a
-//! line, which the format allows in any order.
+//! line, which the format allows in any order. Each is written whole, and the closing bracket is optional: so
+//! the file of a run that was interrupted can be read.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -69,7 +70,7 @@ impl Perfetto {
         let before = if self.events == 0 { "[" } else { "," };
         self.events += 1;
         if let Ok(file) = &mut self.file
-            && let Err(error) = write!(file, "{before}\n{event}")
+            && let Err(error) = file.write_all(format!("{before}\n{event}").as_bytes())
         {
             self.file = Err(error);
         }

@@ -9,10 +9,12 @@
 use std::sync::Arc;
 
 use host::settings::nearest;
+use kernel::library::whole_key;
 use kernel::outcome::exit;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
 use kernel::study::Study;
+use kernel::study::design::Param;
 
 use super::question::Question;
 use crate::ledger::{contents, sum};
@@ -44,11 +46,12 @@ impl Asked {
                     return Err(Failure::usage(format!("--set: `{key}` is given twice")));
                 }
                 Some(param) => fixed.push((param, value.clone())),
-                None => {
-                    taken(&study, key)?;
-                    others.push((key.clone(), value.clone()));
-                }
+                None => others.push((key.clone(), value.clone())),
             }
+        }
+        // What is wrong with the scenario is told of its first cell.
+        if let Ok(scenario) = session.scenario(&study.scenario, &[]) {
+            clash(&study, &scenario, &others)?;
         }
         let cells = study.cells(&fixed);
         Ok(Asked { study, cells, typed: sets.to_vec(), sets: others })
@@ -145,14 +148,23 @@ impl Asked {
     }
 }
 
-/// Refuses a key that a parameter sets.
-fn taken(study: &Study, key: &str) -> Result<(), Failure> {
-    let same = |own: &String| own == key || own.ends_with(&format!(".{key}"));
-    match study.params.iter().find(|p| p.keys.iter().any(same)) {
-        None => Ok(()),
-        Some(param) => Err(Failure::usage(format!(
-            "--set: `{key}` is set by every cell of {}; its parameter is `{}`",
-            study.name, param.name
-        ))),
+/// Refuses a key that was typed if a parameter sets it too, under whatever name: one of the two would be
+/// without effect, and the table would not show it.
+fn clash(study: &Study, scenario: &Scenario, sets: &[(String, String)]) -> Result<(), Failure> {
+    let whole = |key: &String| whole_key(scenario, key).unwrap_or_else(|| key.clone());
+    let params = || study.params.iter().enumerate();
+    let varied = params().filter(|(_, param)| param.place == "--vary");
+    let varied = varied.flat_map(|(at, param)| param.keys.iter().map(move |key| (Some(at), key)));
+    for (own, key) in sets.iter().map(|(key, _)| (None, key)).chain(varied) {
+        let sets_it = |param: &Param| param.keys.iter().any(|k| whole(k) == whole(key));
+        if let Some((_, param)) = params().find(|(at, param)| Some(*at) != own && sets_it(param)) {
+            return Err(Failure::usage(format!(
+                "{}: `{key}` is set by every cell of {}; its parameter is `{}`",
+                if own.is_some() { "--vary" } else { "--set" },
+                study.name,
+                param.name
+            )));
+        }
     }
+    Ok(())
 }

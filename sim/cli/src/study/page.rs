@@ -57,7 +57,9 @@ impl<'a> Page<'a> {
             seeds.end,
             self.typed("   ")
         );
-        text.push_str(&format!("  {}\n\n", self.study.title));
+        let other = Some(&self.study.scenario).filter(|_| self.study.place == "--scenario");
+        let other = other.map_or(String::new(), |name| format!(", asked of {name}"));
+        text.push_str(&format!("  {}{other}\n\n", self.study.title));
         text.push_str(&table(self.means(), 2, Some(1 + self.study.params.len())));
         text.push_str(&self.failures());
         text.push_str(&self.legend());

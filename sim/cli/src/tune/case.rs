@@ -181,7 +181,7 @@ impl Case {
         text += &self.load.tables(self.clients(), self.writes(test));
         let dial = (2 * round_trip(&self.machine.hardware, ALL)).as_millis().clamp(200, 60_000);
         text += &format!("dial_timeout = \"{dial}ms\"\n");
-        text.extend(self.system.config.iter().map(|(key, value)| format!("{key} = \"{value}\"\n")));
+        text += &self.system.config_lines();
         if !fault.is_empty() {
             text += "\n[[fault]]\n";
             text.extend(fault.iter().map(|(key, value)| format!("{key} = {}\n", toml_text(value))));
@@ -189,8 +189,8 @@ impl Case {
                 if fault.iter().any(|(key, _)| *key == "on") { "" } else { "on = \"leader\"\n" };
             text += &format!("when = \"{when}\"\n");
         }
-        text += "\n[shows]\nsymptoms = [\"elections >= 2\"]\n";
-        text + "\n[measure]\ncolumns = [\"leader_changes\", \"no_leader_max\", \"no_ack_max\", \
+        text += "\n[shows]\nsymptoms = [\"reelections >= 1\"]\n";
+        text + "\n[measure]\ncolumns = [\"reelections\", \"no_leader_max\", \"no_ack_max\", \
                 \"write_p99\"]\n"
     }
 }

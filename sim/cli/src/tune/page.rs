@@ -18,7 +18,6 @@ use super::trial::{Met, Price};
 use crate::args::quoted;
 use crate::html::Tone;
 use crate::layout::{Layout, Part};
-use crate::machine::about;
 use crate::machine::load::Load;
 use crate::plane::{Plane, Spot};
 use crate::study::interval;
@@ -67,7 +66,7 @@ impl Page<'_> {
         page.verdict = self.is_provisional().then(|| (Tone::Warn, "provisional".to_string()));
         let load = Load { rate: case.clients().rate, ..case.load };
         page.lead(&format!("{}, --seeds {:?}", load.about(), answer.seeds));
-        page.lead(&format!("{}: {}", self.args.machine.name(), about(&case.machine.hardware)));
+        page.lead(&self.args.machine.about(&case.machine.hardware));
         self.args.machine.guessed().inspect(|guessed| page.lead(guessed));
         page.section(const { head("recommended") }, self.recommended());
         page.section(const { head("price") }, self.prices());
@@ -76,7 +75,12 @@ impl Page<'_> {
             .to_string();
         page.section(const { head("front") }, [Part::Plane(self.plane()), Part::Legend(marks)]);
         let moves = answer.moves.iter().map(|(change, price)| (change.clone(), price.as_ref()));
-        let moves = answer.best().map(|_| Part::Table(self.rows(moves), 1));
+        let mut moves = self.rows(moves);
+        // One calm run says too little of a tail to hold two cases against each other.
+        if case.system.writes.is_none() {
+            moves.iter_mut().for_each(|row| drop(row.pop()));
+        }
+        let moves = answer.best().map(|_| Part::Table(moves, 1));
         page.section(const { head("what would move it") }, moves);
         page.section(const { head("advice") }, self.advice());
         page.section(
@@ -84,7 +88,18 @@ impl Page<'_> {
             case.system.differs.iter().map(|said| Part::Text((*said).to_string())),
         );
         let all = answer.prices.iter().map(|price| (self.marks(price), Some(price)));
-        page.section(const { head("cells") }, [Part::Table(self.rows(all), 1).on_pages()]);
+        let marks =
+            "> recommended, t today, * on the front, x does not hold. This page is that of:";
+        let typed: String = std::env::args_os()
+            .skip(1)
+            .map(|word| format!(" {}", quoted(&word.to_string_lossy())))
+            .collect();
+        let cells = [
+            Part::Table(self.rows(all), 1),
+            Part::Text(marks.to_string()),
+            Part::Typed(format!("{}{typed}", self.program)),
+        ];
+        page.section(const { head("cells") }, cells.map(Part::on_pages));
         page
     }
 
@@ -98,12 +113,11 @@ impl Page<'_> {
             return parts;
         };
         let mut parts = vec![Part::Typed((system.settings)(best.timing))];
-        parts.push(Part::Text(
-            "The quickest after a crash of the settings that kept their leader through the \
-             troubles below, in every seed. There is no margin beyond those: name worse ones with \
-             --survive."
-                .to_string(),
-        ));
+        let by = if system.no_leader.is_none() { "quickest after a crash" } else { "shortest" };
+        parts.push(Part::Text(format!(
+            "The {by} of the settings that kept their leader through the troubles below, in every \
+             seed. There is no margin beyond those: name worse ones with --survive."
+        )));
         if best.timing == today.timing {
             parts.push(Part::Text("That is today's setting: keep it.".to_string()));
         } else if today.holds() {
@@ -133,9 +147,9 @@ impl Page<'_> {
         }
         if self.is_provisional() {
             all.push(format!(
-"Do not use this yet: with fewer than {SEEDS_SURE} seeds, time-outs that are too short often pass. \
- Typed again, or with more --time or --seeds, it goes on."
-));
+                "Do not use this yet: with fewer than {SEEDS_SURE} seeds, time-outs that are too \
+                 short often pass. Typed again it goes on; with --time 1h it uses all its seeds."
+            ));
         }
         all
     }
@@ -228,13 +242,17 @@ impl Page<'_> {
 
     fn prices(&self) -> Vec<Part> {
         let named = self.named().into_iter().map(|(name, price)| (name.to_string(), Some(price)));
+        let system = self.case.system;
+        let crash = system.no_leader.map_or(" No leader: after a crash.", |_| "");
+        let writes =
+            system.writes.map_or(" Writes: in calm runs, by clients a round trip away.", |_| "");
         let told = format!(
-            "Means with 95 % intervals. No leader: after a crash. Needless elections: from the \
-             troubles below; where none was seen, up to {} may have gone unseen. With ~: rough, \
-             from a few calm runs. Writes: in calm runs, by clients a round trip away.",
+            "Means with 95 % intervals.{crash} Needless elections: from the troubles below; where \
+             none was seen, up to {} may have gone unseen. With ~: rough, from a few calm \
+             runs.{writes}",
             figure(self.unseen_monthly())
         );
-        let withheld = [self.case.system.no_leader, self.case.system.writes].into_iter().flatten();
+        let withheld = [system.no_leader, system.writes].into_iter().flatten();
         [Part::Table(self.rows(named), 1), Part::Text(told)]
             .into_iter()
             .chain(withheld.map(|why| Part::Text(why.to_string())))

@@ -4,8 +4,8 @@
 //! system's makers advise.
 //!
 //! What would move the answer is the same climb in a case that differs in one thing, from the recommended
-//! rung on: each of those changes is for the worse. Five climbs would cost more than the answer, so they stop
-//! at [`MOVES_SEEDS`].
+//! rung on: each of those changes is for the worse. Five climbs would cost more than the answer, so they get
+//! a quarter of the seeds.
 
 use std::ops::Range;
 
@@ -17,8 +17,6 @@ use crate::machine::shape::HALF;
 
 /// Rungs on either side of the first that holds.
 const AROUND: usize = 2;
-/// The most seeds under which a change is tried.
-const MOVES_SEEDS: u64 = 32;
 
 /// What a round of seeds came to.
 pub struct Answer {
@@ -103,8 +101,7 @@ pub fn answer(bench: &Bench<'_>, case: &Case, today: Timing) -> Result<Answer, H
     ladder.retain(|timing| timing.election.min >= best.election.min && *timing != best);
     ladder.insert(0, best);
     for (word, change, case) in case.others() {
-        let (dir, seeds) = (bench.dir.join(format!("other_{word}")), bench.first(MOVES_SEEDS));
-        let bench = Bench { dir, seeds, ..bench.clone() };
+        let bench = Bench { dir: bench.dir.join(format!("other_{word}")), ..bench.part(4) };
         bench.prepare(&case)?;
         let price = match climb(&bench, &case, &ladder)? {
             Some(timing) => bench.rough().prices(&case, &[timing])?.pop(),

@@ -16,6 +16,7 @@ use std::time::Duration;
 use host::unit::{Size, Span, parse_duration, show};
 use kernel::profile::Hardware;
 
+use crate::args::setting;
 use crate::session::Failure;
 
 pub use self::store::STORE;
@@ -111,10 +112,19 @@ pub fn named(word: &str) -> Result<&'static System, String> {
 }
 
 impl System {
+    /// The store's other settings, as lines of `[cluster.config]`.
+    pub fn config_lines(&self) -> String {
+        self.config.iter().map(|(key, value)| format!("{key} = \"{value}\"\n")).collect()
+    }
+
     /// Today's settings, by what was typed.
     pub fn today(&self, now: &[(String, String)]) -> Result<Timing, Failure> {
-        let mut given = Given { left: now.to_vec(), known: Vec::new() };
         let wrong = |why| Failure::usage(format!("--now: {why}"));
+        // They may be flags, as etcd's are printed.
+        let now: Vec<String> = now.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let left = now.iter().flat_map(|one| one.split(" --")).map(setting);
+        let left = left.collect::<Result<_, _>>().map_err(wrong)?;
+        let mut given = Given { left, known: Vec::new() };
         let timing = (self.read)(&mut given, self.usual).map_err(wrong)?;
         match given.left.first() {
             None => Ok(timing),
@@ -189,8 +199,7 @@ mod tests {
     use super::*;
 
     fn today(system: &str, now: &str) -> Result<Timing, String> {
-        let now: Vec<_> =
-            now.split_terminator(',').map(|one| crate::args::setting(one).unwrap()).collect();
+        let now: Vec<_> = now.split_terminator(',').map(|one| setting(one).unwrap()).collect();
         named(system)?.today(&now).map_err(|why| why.text)
     }
 
@@ -237,6 +246,8 @@ mod tests {
             written("tikv", "raft-base-tick-interval=200ms")
                 .contains("max-leader-lease = \"1800ms\"")
         );
+        let pasted = "--heartbeat-interval=200 --election-timeout=2000";
+        assert_eq!(written("etcd", pasted), pasted);
         let ticked = (etcd::ETCD.ours)(today("etcd", "election=1050").unwrap());
         assert_eq!(ticked, Timing::of(100, 100, [1_000, 1_900]));
     }

@@ -22,8 +22,7 @@ use crate::study;
 /// What is measured, in the order of `MEASURES`.
 #[derive(Clone, Copy)]
 enum Column {
-    Changes,
-    Needless,
+    Reelections,
     NoLeader,
     NoAck,
     Acks,
@@ -33,8 +32,7 @@ enum Column {
 
 const MEASURES: &str = r#"
 [measures]
-leader_changes = "leader_changes / hour"
-needless_elections = "needless_elections / hour"
+reelections = "reelections / hour"
 no_leader = "no_leader_max"
 no_ack = "no_ack_max"
 acks = "acks"
@@ -141,6 +139,15 @@ impl Bench<'_> {
                 .session
                 .scenario(&file.to_string_lossy(), &sets)
                 .map_err(|why| wrong(&why.text))?;
+            let is = |key: &str, value: &str| {
+                scenario.effective.iter().any(|one| one.key == key && one.value == value)
+            };
+            if is("fault.0.on", "each") && is("fault.0.others", "nodes") {
+                return Err(wrong(
+                    "it hits links between some members and the others, and `each` leaves no \
+                     others; without `on` it hits all links of the leader",
+                ));
+            }
             let outcome = kernel::run::run(&scenario, self.session.registry, &Options::seed(0));
             if outcome.map_err(|why| wrong(&why))?.faults.iter().all(|fault| fault.fired == 0) {
                 return Err(wrong("it strikes nobody"));
@@ -149,16 +156,21 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// The same with an eighth of the seeds, and four at least: enough for a picture.
-    pub fn rough(&self) -> Bench<'_> {
+    /// The same with one in so many of the seeds, and four at least.
+    pub fn part(&self, of: u64) -> Bench<'_> {
         Bench {
-            seeds: self.first((self.seeds.end - self.seeds.start).div_ceil(8).max(4)),
+            seeds: self.first((self.seeds.end - self.seeds.start).div_ceil(of).max(4)),
             ..self.clone()
         }
     }
 
+    /// The same with seeds enough for a picture.
+    pub fn rough(&self) -> Bench<'_> {
+        self.part(8)
+    }
+
     /// The first so many seeds.
-    pub fn first(&self, count: u64) -> Range<u64> {
+    fn first(&self, count: u64) -> Range<u64> {
         self.seeds.start..self.seeds.end.min(self.seeds.start.saturating_add(count))
     }
 
@@ -224,13 +236,12 @@ impl Bench<'_> {
         Ok(true)
     }
 
-    /// The seeds of a cell in which a leader that lived was lost, or none was found.
+    /// The seeds of a cell with an election after the first leader, even if that one won it, or without any
+    /// leader.
     fn lost(&self, cell: &Cell) -> Vec<u64> {
         let any =
             |column: Column, at: usize| cell.values[column as usize][at].is_some_and(|n| n > 0.0);
-        let lost = |at: &usize| {
-            any(Column::Changes, *at) || any(Column::Needless, *at) || !any(Column::Acks, *at)
-        };
+        let lost = |at: &usize| any(Column::Reelections, *at) || !any(Column::Acks, *at);
         (0..cell.values[0].len()).filter(lost).map(|at| self.seeds.start + at as u64).collect()
     }
 
@@ -248,8 +259,7 @@ impl Bench<'_> {
                 no_ack: summary(&cells[at], Column::NoAck),
             };
             let met: Vec<Met> = tests.iter().zip(&tables).map(met).collect();
-            let hourly =
-                [Column::Changes, Column::Needless].map(|c| calm.mean(c as usize).unwrap_or(0.0));
+            let hourly = calm.mean(Column::Reelections as usize).unwrap_or(0.0);
             // Where there was no leader to kill, nothing was measured.
             let outages =
                 crash.values[Column::NoLeader as usize].iter().flatten().filter(|ms| **ms > 0.0);
@@ -258,7 +268,7 @@ impl Bench<'_> {
                 timing: *timing,
                 no_leader: Summary::of(&outages.copied().collect::<Vec<_>>())
                     .filter(|_| case.system.no_leader.is_none()),
-                needless_calm: hourly[0].max(hourly[1]) * 24.0 * DAYS,
+                needless_calm: hourly * 24.0 * DAYS,
                 needless: monthly(&self.seeds, &case.troubles(), &met[2..]),
                 write_p99: summary(calm, Column::WriteP99).filter(|_| case.system.writes.is_none()),
                 keeps_up: calm
