@@ -16,6 +16,8 @@ from brokers import CODECS, Brokers
 
 HERE = Path(__file__).parent
 LIMIT = 30
+# When the benchmark counts as hung. Its client is pure Python and sets the pace; its speed is printed, not judged.
+BENCHMARK_LIMIT = 300
 # How long a client may take to find out that it asks for what there is not.
 SOON = 10
 
@@ -43,12 +45,12 @@ def consumers(servers, topic):
     yield "kafka-python", python("client.py", "kafka-python", "consume", servers, topic, "")
 
 
-def run(command, text=b""):
+def run(command, text=b"", limit=LIMIT):
     """What it wrote, and why it failed if it did."""
     try:
-        done = subprocess.run(command, input=text, capture_output=True, timeout=LIMIT)
+        done = subprocess.run(command, input=text, capture_output=True, timeout=limit)
     except subprocess.TimeoutExpired:
-        return b"", f"not done in {LIMIT} s"
+        return b"", f"not done in {limit} s"
     said = done.stderr.decode(errors="replace").strip().splitlines()
     return done.stdout, "" if done.returncode == 0 else f"code {done.returncode}: {said[-1] if said else ''}"
 
@@ -115,7 +117,7 @@ def benchmark(brokers):
     for what, command, wanted in [("produces", produce, "100000 suceeded, 0 failed"),
                                   ("consumes", consume, "Consumed 100000 records")]:
         begin = time.monotonic()
-        text, why = run(command)
+        text, why = run(command, limit=BENCHMARK_LIMIT)
         said = text.decode()
         if not why and wanted not in said:
             why = said.strip()[-200:]
