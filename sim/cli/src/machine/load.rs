@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use host::unit::{Size, parse_duration, parse_size, show, show_size};
+use host::unit::{Size, parse_duration_for, parse_size, show, show_size};
 use kernel::profile::Hardware;
 
 use super::shape::{HALF, P99};
@@ -120,7 +120,8 @@ pub fn rate(text: &str) -> Result<u64, String> {
 /// Parses a time between so many milliseconds.
 pub fn time_within<const LEAST: u64, const MOST: u64>(text: &str) -> Result<Duration, String> {
     let [least, most] = [LEAST, MOST].map(Duration::from_millis);
-    let allowed = Some(parse_duration(text)?).filter(|time| (least..=most).contains(time));
+    let allowed =
+        Some(parse_duration_for(text, (least, most))?).filter(|time| (least..=most).contains(time));
     allowed.ok_or_else(|| {
         format!("`{text}` is out of range; allowed: {} to {}", show(least), show(most))
     })
