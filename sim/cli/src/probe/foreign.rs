@@ -4,6 +4,7 @@
 //!
 //! Left out: fio's bandwidths, which are those of the job and not of the disk when it syncs each write.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::Path;
@@ -127,15 +128,32 @@ fn millis(text: &str) -> Option<u64> {
     nanoseconds(number.replace(',', ".").parse::<f64>().ok()? * 1e6)
 }
 
+/// The percentage of numbers that are missing between the first reply and the last. They have 16 bits.
+fn gaps(replies: &[&str]) -> Option<f64> {
+    let number = |line: &&str| line.split_once("seq=")?.1.split(' ').next()?.parse::<u16>().ok();
+    let (mut seen, mut last) = (BTreeSet::new(), None);
+    for number in replies.iter().filter_map(number) {
+        let step = |last: i64| last + i64::from(number.wrapping_sub(last as u16).cast_signed());
+        seen.insert(*last.insert(last.map_or(i64::from(number), step)));
+    }
+    let sent = (seen.last()? - seen.first()? + 1) as f64;
+    Some(100.0 * (sent - seen.len() as f64) / sent)
+}
+
 fn ping(text: &str) -> Found {
     let text = text.to_lowercase();
     let reply = |line: &str| millis(line.split_once(" time=").or(line.split_once(" time<"))?.1);
     let replies = text.lines().filter(|line| line.contains("ttl=") || line.contains("from "));
-    let trips: Vec<u64> = replies.filter(|line| !line.contains("dup!")).filter_map(reply).collect();
+    let (replies, trips): (Vec<&str>, Vec<u64>) = replies
+        .filter(|line| !line.contains("dup!"))
+        .filter_map(|line| Some((line, reply(line)?)))
+        .unzip();
     let share = text.split_once("% packet loss").or(text.split_once("% loss"));
     let share = share.and_then(|(before, _)| before.rsplit([' ', '(']).next()?.parse::<f64>().ok());
+    // A ping that was killed prints no summary. Faults take parts per million.
+    let share = share.or_else(|| gaps(&replies)).map(|share| (share * 1e4).round() / 1e4);
     let lost = share.filter(|share| *share > 0.0).map_or(String::new(), |share| {
-        let flag = format!("--survive 'link_lossy 10s loss={share:.2}%'");
+        let flag = format!("--survive 'link_lossy 10s loss={share}%'");
         format!("; {share} % were lost, which no profile has: give `tune` {flag}")
     });
     if let Some(samples) = Samples::of(&trips) {
@@ -221,10 +239,24 @@ mod tests {
         assert_eq!(ping("0 received, 100% packet loss").unwrap_err(), "no ping was answered");
     }
 
+    #[test]
+    fn without_a_summary_lost_pings_are_the_numbers_that_are_missing() {
+        let told = |numbers: &[u16]| {
+            let reply = |n| format!("64 bytes from a: icmp_seq={n} ttl=64 time=1.0 ms\n");
+            let refused = "From b icmp_seq=2 Destination Host Unreachable\n";
+            ping(&(numbers.iter().map(reply).collect::<String>() + refused)).unwrap().1
+        };
+        assert!(told(&[1, 3, 4]).ends_with("loss=25%'"));
+        assert!(told(&[65_534, 65_535, 1, 2]).ends_with("loss=20%'"));
+        assert!(!told(&[1, 3, 2, 4]).contains("lost"));
+        let seldom = ping("ttl=1 time=1 ms\n99999 received, 0.001% packet loss").unwrap().1;
+        assert!(seldom.ends_with("loss=0.001%'"), "{seldom}");
+    }
+
     proptest! {
         #[test]
         fn whatever_is_read_is_a_distribution(
-            text in "(ttl= time=|min/avg/max|% loss|[0-9]{1,19}|[=/., \n{é]){0,14}",
+            text in "(ttl= time=|seq=|min/avg/max|% loss|[0-9]{1,19}|[=/., \n{é]){0,14}",
             figures in [0u64..1 << 43, 0u64..1 << 43, 0u64..1 << 43],
         ) {
             let jobs = json!({"jobs": [job(figures[0], figures[1], figures[2])]}).to_string();
