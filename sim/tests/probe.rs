@@ -18,7 +18,8 @@ pub fn is_empty(dir: &Path) -> bool {
 
 /// The program, once it has made this in its own folder within another.
 pub fn at_work(arguments: &[&str], dir: &Path, made: &str) -> Child {
-    let mut child = command(root(), arguments).arg(dir).stderr(Stdio::null()).spawn().unwrap();
+    let mut command = command(root(), arguments);
+    let mut child = command.arg(dir).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     while !dir.join(format!(".wavetank-measures-{}/{made}", child.id())).exists() {
         assert_eq!(child.try_wait().unwrap(), None);
         std::thread::sleep(Duration::from_millis(10));
@@ -79,10 +80,29 @@ fn nothing_stays_after_a_signal_nor_for_long_after_a_kill() {
 }
 
 #[test]
+fn a_signal_keeps_what_was_measured_and_replaces_no_profile() {
+    let (dir, file) = (scratch("probe-short"), scratch("probe-short-out").join("mine.toml"));
+    let interrupted = || {
+        let line = ["probe", "--time", "1h", "--bytes", "2MB", "--out", file.to_str().unwrap()];
+        assert_eq!(ended_by(at_work(&line, &dir, "0/log"), Signal::INT), Some(130));
+        assert!(is_empty(&dir));
+        fs::read_to_string(&file).unwrap_or_default()
+    };
+    // A signal waits for no machine that stalls.
+    let profile = (0..3).map(|_| interrupted()).find(|text| !text.is_empty()).unwrap();
+    let seconds = profile.split_once(" timers, in ").unwrap().1.split(' ').next().unwrap();
+    assert!(seconds.parse::<u64>().unwrap() < 3_000 && !profile.contains("one burst"), "{profile}");
+    run(&format!("leader_crash --set count=50 profile={}", file.display()));
+    fs::write(&file, "mine").unwrap();
+    assert_eq!(interrupted(), "mine");
+}
+
+#[test]
 fn what_cannot_be_measured_is_refused_with_its_cause() {
     let folder = scratch("probe-wrong");
     let (dir, mute) = (folder.to_str().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     refused(&["probe"], 64, "name a folder");
+    refused(&["probe", dir, "--time", "10"], 64, "\"10s\"");
     refused(&["probe", dir, "--bytes", "900000GB"], 74, "no room");
     refused(&["probe", &format!("{dir}/none")], 74, "No such file");
     refused(

@@ -104,35 +104,22 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
     if let Some(path) = &args.ping {
         notes.push(foreign::take_ping(path, &mut constants)?);
     }
-    let mut survey = Survey::default();
-    if measures {
-        let interrupt = Interrupt::listen()?;
-        let Args { time, bytes, value, rate, .. } = *args;
-        let scratch = args
-            .dir
-            .as_deref()
-            .map(|dir| Scratch::within(dir, (bytes, "--bytes"), &interrupt))
-            .transpose()?;
-        let plan =
-            Plan { scratch: scratch.as_ref(), writers: 1, peers: &args.peers, bytes, value, rate };
-        // An eighth of the time is for bandwidths.
-        survey.latencies(&plan, time * 7 / 8, interrupt.stop())?;
-        survey.bandwidths(&plan, time / 8, interrupt.stop())?;
-        if interrupt.came() {
-            err("interrupted; no profile is written\n");
-            return Ok(exit::INTERRUPTED);
-        }
-        survey.enter(&plan, &mut constants)?;
-    }
+    let (survey, interrupted) =
+        if measures { measure(args, &mut constants)? } else { (Survey::default(), false) };
     let profile = constants.text(&format!("A machine with {}.", about(&constants.hardware)));
-    if let Some(path) = &args.out {
+    let mut file = args.out.as_deref();
+    if let Some(kept) = file.take_if(|path| interrupted && path.exists()) {
+        err(&format!("{} stays as it was; the profile is printed\n", kept.display()));
+    }
+    if let Some(path) = file {
         let replaced = if path.exists() { ", in place of what was there" } else { "" };
         write_whole(path, &profile)?;
         err(&format!("profile written to {}{replaced}\n", path.display()));
     }
-    let page = page::Page { args, survey: &survey, constants: &constants, base: &base, notes };
+    let page =
+        page::Page { args, file, survey: &survey, constants: &constants, base: &base, notes };
     let program = session.registry.program();
-    match (args.format, &args.out) {
+    match (args.format, file) {
         (Format::Json, _) => out(&format!("{}\n", page.json(&profile))),
         (Format::Human, Some(_)) => out(&page.layout(program).text(Paint::stdout())),
         (Format::Human, None) => {
@@ -140,5 +127,25 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
             err(&format!("\n{}", page.layout(program).text(Paint::Off)));
         }
     }
-    Ok(exit::OK)
+    Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
+}
+
+/// Puts what it measures into a profile; also says whether a signal has cut that short.
+fn measure(args: &Args, constants: &mut Constants) -> Result<(Survey, bool), Failure> {
+    let (mut survey, interrupt) = (Survey::default(), Interrupt::listen()?);
+    let Args { time, bytes, value, rate, .. } = *args;
+    let within = |dir| Scratch::within(dir, (bytes, "--bytes"), &interrupt);
+    let scratch = args.dir.as_deref().map(within).transpose()?;
+    let plan =
+        Plan { scratch: scratch.as_ref(), writers: 1, peers: &args.peers, bytes, value, rate };
+    // An eighth of the time is for bandwidths.
+    survey.latencies(&plan, time * 7 / 8, interrupt.stop())?;
+    survey.bandwidths(&plan, time / 8, interrupt.stop())?;
+    survey.enter(&plan, constants)?;
+    drop(scratch);
+    let interrupted = interrupt.came();
+    if interrupted {
+        err("interrupted; the profile has what was measured so far\n");
+    }
+    Ok((survey, interrupted))
 }

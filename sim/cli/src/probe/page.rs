@@ -2,6 +2,7 @@
 //! and which constants are new. The sentences are arithmetic on the profile; what they cost in elections is
 //! `tune`'s to find out.
 
+use std::path::Path;
 use std::time::Duration;
 
 use host::settings::Settings;
@@ -31,6 +32,8 @@ const STANDSTILL: Duration = Duration::from_millis(50);
 pub struct Page<'a> {
     /// What was asked.
     pub args: &'a Args,
+    /// Where the profile was written.
+    pub file: Option<&'a Path>,
     /// What was measured.
     pub survey: &'a Survey,
     /// The profile.
@@ -97,7 +100,7 @@ impl Page<'_> {
                     .then(|| Part::Text(format!("So the {what} are not yours: give {how}."))),
             );
         }
-        if let Some(path) = &self.args.out {
+        if let Some(path) = self.file {
             parts.push(Part::Typed(format!(
                 "{program} tune --profile {}",
                 quoted(&path.to_string_lossy())

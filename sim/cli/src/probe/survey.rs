@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
@@ -28,6 +29,8 @@ use crate::session::Failure;
 const PACE: Duration = Duration::from_micros(7_300);
 /// How often it is looked whether all are done.
 const LOOK: Duration = Duration::from_millis(50);
+/// How long after a signal those who measure have to hand in their samples.
+const HANDING_IN: Duration = Duration::from_millis(500);
 /// What a disk or a peer may take beyond the time.
 const OVERDUE: Duration = Duration::from_secs(40);
 
@@ -80,11 +83,13 @@ struct Crew<T> {
     /// What each is about, for its errors.
     all: Vec<(String, mpsc::Receiver<io::Result<T>>)>,
     machines: Vec<Machine>,
+    /// Tells them to end before their time.
+    over: Arc<AtomicBool>,
 }
 
 impl<T: Send + 'static> Crew<T> {
     fn new() -> Crew<T> {
-        Crew { all: Vec::new(), machines: Vec::new() }
+        Crew { all: Vec::new(), machines: Vec::new(), over: Arc::default() }
     }
 
     fn start<F>(
@@ -106,7 +111,7 @@ impl<T: Send + 'static> Crew<T> {
         Ok(())
     }
 
-    /// What they come to in about this time; the first error ends all.
+    /// What they come to in about this time, or have at a signal; the first error ends all.
     fn results(mut self, time: Duration, stop: &AtomicBool) -> Result<Vec<T>, Failure> {
         let (begun, mut results) = (Instant::now(), Vec::new());
         let mut progress = Progress::new("measuring", time.as_secs());
@@ -127,6 +132,12 @@ impl<T: Send + 'static> Crew<T> {
             }
         }
         progress.clear();
+        self.over.store(true, Ordering::SeqCst);
+        let end = Instant::now() + HANDING_IN;
+        for (_, result) in &self.all {
+            let left = end.saturating_duration_since(Instant::now());
+            results.extend(result.recv_timeout(left).ok().and_then(Result::ok));
+        }
         Ok(results)
     }
 }
@@ -139,24 +150,29 @@ impl<T> Drop for Crew<T> {
 }
 
 /// Instants at a pace, the same for all who have a copy; those that were missed are left out.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Beat {
     begun: Instant,
     pace: Duration,
     time: Duration,
+    over: Arc<AtomicBool>,
 }
 
 impl Beat {
+    fn is_over(&self) -> bool {
+        self.over.load(Ordering::SeqCst)
+    }
+
     /// Holds the thread until the next one, if there is one. Timers of hosts ring by the millisecond, each
     /// host at its own.
     fn next(&self) -> bool {
         let (now, pace) = (nanos(self.begun.elapsed()), nanos(self.pace));
-        let wait = pace - now % pace;
-        let more = now + wait < nanos(self.time);
-        if more {
-            std::thread::sleep(Duration::from_nanos(wait));
+        let due = Duration::from_nanos(now + pace - now % pace);
+        while due < self.time && !self.is_over() {
+            let Some(wait) = due.checked_sub(self.begun.elapsed()) else { return true };
+            std::thread::sleep(wait.min(LOOK));
         }
-        more
+        false
     }
 }
 
@@ -180,15 +196,15 @@ async fn round_trips(host: Host, peer: String, beat: Beat) -> Taken {
 }
 
 /// One timer after the other without a gap, so that each time the process stands still is seen.
-async fn timers(host: Host, time: Duration) -> Taken {
+async fn timers(host: Host, beat: Beat) -> Taken {
     let (clock, mut all) = (host.clock(), Vec::new());
-    let (mut due, end) = (clock.now(), clock.now() + time);
-    while due < end {
-        due = due + PACE;
+    let (mut due, end) = (clock.now(), clock.now() + beat.time);
+    while (due < end && !beat.is_over()) || all.is_empty() {
+        due = due + beat.pace;
         clock.sleep_until(due).await;
         let late = clock.now().since(due);
         all.push(nanos(late));
-        if late > PACE {
+        if late > beat.pace {
             due = due + late;
         }
     }
@@ -214,6 +230,8 @@ impl Survey {
         stop: &AtomicBool,
     ) -> Result<(), Failure> {
         let (mut crew, begun) = (Crew::new(), Instant::now());
+        let over = Arc::clone(&crew.over);
+        let beat = |pace| Beat { begun, pace, time, over: Arc::clone(&over) };
         let records = plan.bytes.0 / 2 / plan.value.0 / plan.writers;
         if records == 0 || plan.bytes.0 < 1_000_000 {
             return Err(Failure::usage("--bytes: too few; it takes 1MB, and two values, at least"));
@@ -221,30 +239,29 @@ impl Survey {
         if let Some(scratch) = plan.scratch {
             self.in_memory = scratch.is_in_memory();
             let pace = Duration::from_nanos((1_000_000_000 / plan.rate).max(nanos(time) / records));
-            let (about, beat) = (scratch.within.display().to_string(), Beat { begun, pace, time });
+            let about = scratch.within.display().to_string();
             for _ in 0..plan.writers {
-                crew.start(&about, Some(&scratch.path), |host| syncs(host, plan.value, beat))?;
+                crew.start(&about, Some(&scratch.path), |host| {
+                    syncs(host, plan.value, beat(pace))
+                })?;
             }
         }
         for peer in plan.peers {
-            let beat = Beat { begun, pace: PACE, time };
             crew.start(&format!("peer {peer}"), None, |host| {
-                round_trips(host, peer.clone(), beat)
+                round_trips(host, peer.clone(), beat(PACE))
             })?;
         }
         // Out of step with the others.
-        crew.start("threads", None, |host| {
-            wakings(host, Beat { begun, pace: PACE * 13 / 7, time })
-        })?;
-        crew.start("timers", None, |host| timers(host, time))?;
+        crew.start("threads", None, |host| wakings(host, beat(PACE * 13 / 7)))?;
+        crew.start("timers", None, |host| timers(host, beat(PACE)))?;
         for (of, ns) in crew.results(time, stop)?.into_iter().flatten() {
             self.ns.entry(of).or_default().extend(ns);
         }
-        self.time += time;
+        self.time += if stop.load(Ordering::SeqCst) { begun.elapsed().min(time) } else { time };
         Ok(())
     }
 
-    /// Measures bandwidths, one after the other, within about this time.
+    /// Measures bandwidths, one after the other, within about this time; none that a signal has cut short.
     pub fn bandwidths(
         &mut self,
         plan: &Plan<'_>,
@@ -252,16 +269,17 @@ impl Survey {
         stop: &AtomicBool,
     ) -> Result<(), Failure> {
         let (each, bytes) = (time / (2 + plan.peers.len() as u32), plan.bytes.0 / 2);
-        if let Some(scratch) = plan.scratch {
+        let whole = || !stop.load(Ordering::SeqCst);
+        if let Some(scratch) = plan.scratch.filter(|_| whole()) {
             let begun = Instant::now();
-            let goes_on = || begun.elapsed() < each && !stop.load(Ordering::SeqCst);
+            let goes_on = || begun.elapsed() < each && whole();
             let both = disk::bandwidths(&scratch.path, bytes, goes_on);
             let both = both.map_err(|why| Failure::io(&scratch.within, &why))?;
             self.speeds
                 .extend(["disk_write_bandwidth", "disk_read_bandwidth"].into_iter().zip(both));
         }
         let mut links = Vec::new();
-        for peer in plan.peers {
+        for peer in plan.peers.iter().take_while(|_| whole()) {
             let (mut crew, peer) = (Crew::new(), peer.clone());
             crew.start(&format!("peer {peer}"), None, |host| async move {
                 Link::to(host, &peer).await?.bandwidth(bytes, each).await
@@ -269,6 +287,9 @@ impl Survey {
             links.extend(crew.results(each, stop)?);
         }
         self.speeds.extend(links.into_iter().min().map(|slowest| ("link_bandwidth", slowest)));
+        if !whole() {
+            self.speeds.clear();
+        }
         Ok(())
     }
 
