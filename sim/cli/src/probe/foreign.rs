@@ -128,30 +128,42 @@ fn millis(text: &str) -> Option<u64> {
     nanoseconds(number.replace(',', ".").parse::<f64>().ok()? * 1e6)
 }
 
-/// The percentage of numbers that are missing between the first reply and the last. They have 16 bits.
-fn gaps(replies: &[&str]) -> Option<f64> {
-    let number = |line: &&str| line.split_once("seq=")?.1.split(' ').next()?.parse::<u16>().ok();
-    let (mut seen, mut last) = (BTreeSet::new(), None);
-    for number in replies.iter().filter_map(number) {
-        let step = |last: i64| last + i64::from(number.wrapping_sub(last as u16).cast_signed());
-        seen.insert(*last.insert(last.map_or(i64::from(number), step)));
+/// The round trip of a line that tells of a reply.
+fn reply(line: &str) -> Option<u64> {
+    let replies = (line.contains("ttl=") || line.contains("from ")) && !line.contains("dup!");
+    millis(line.split_once(" time=").or(line.split_once(" time<")).filter(|_| replies)?.1)
+}
+
+/// The percentage of numbers that are missing between the first reply and the last. They have 16 bits, and
+/// begin anew below each heading.
+fn gaps(text: &str) -> Option<f64> {
+    let number = |line: &str| {
+        reply(line).and(line.split_once("seq=")?.1.split(' ').next()?.parse::<u16>().ok())
+    };
+    let (mut sent, mut answered) = (0, 0);
+    for run in text.split("ping ") {
+        let (mut seen, mut last) = (BTreeSet::new(), None);
+        for number in run.lines().filter_map(number) {
+            let step = |last: i64| last + i64::from(number.wrapping_sub(last as u16).cast_signed());
+            seen.insert(*last.insert(last.map_or(i64::from(number), step)));
+        }
+        sent += seen.last().zip(seen.first()).map_or(0, |(last, first)| last - first + 1);
+        answered += seen.len() as i64;
     }
-    let sent = (seen.last()? - seen.first()? + 1) as f64;
-    Some(100.0 * (sent - seen.len() as f64) / sent)
+    (sent > 0).then(|| 100.0 * (sent - answered) as f64 / sent as f64)
 }
 
 fn ping(text: &str) -> Found {
     let text = text.to_lowercase();
-    let reply = |line: &str| millis(line.split_once(" time=").or(line.split_once(" time<"))?.1);
-    let replies = text.lines().filter(|line| line.contains("ttl=") || line.contains("from "));
-    let (replies, trips): (Vec<&str>, Vec<u64>) = replies
-        .filter(|line| !line.contains("dup!"))
-        .filter_map(|line| Some((line, reply(line)?)))
-        .unzip();
+    let trips: Vec<u64> = text.lines().filter_map(reply).collect();
     let share = text.split_once("% packet loss").or(text.split_once("% loss"));
     let share = share.and_then(|(before, _)| before.rsplit([' ', '(']).next()?.parse::<f64>().ok());
-    // A ping that was killed prints no summary. Faults take parts per million.
-    let share = share.or_else(|| gaps(&replies)).map(|share| (share * 1e4).round() / 1e4);
+    // A ping that was killed prints no summary, and some round theirs down. Faults take parts per million.
+    let share = share
+        .into_iter()
+        .chain(gaps(&text))
+        .reduce(f64::max)
+        .map(|share| (share * 1e4).round() / 1e4);
     let lost = share.filter(|share| *share > 0.0).map_or(String::new(), |share| {
         let flag = format!("--survive 'link_lossy 10s loss={share}%'");
         format!("; {share} % were lost, which no profile has: give `tune` {flag}")
@@ -240,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_summary_lost_pings_are_the_numbers_that_are_missing() {
+    fn lost_pings_are_the_numbers_that_are_missing() {
         let told = |numbers: &[u16]| {
             let reply = |n| format!("64 bytes from a: icmp_seq={n} ttl=64 time=1.0 ms\n");
             let refused = "From b icmp_seq=2 Destination Host Unreachable\n";
@@ -249,6 +261,16 @@ mod tests {
         assert!(told(&[1, 3, 4]).ends_with("loss=25%'"));
         assert!(told(&[65_534, 65_535, 1, 2]).ends_with("loss=20%'"));
         assert!(!told(&[1, 3, 2, 4]).contains("lost"));
+        let run = |numbers: &[u16]| {
+            let reply = |n| format!("64 bytes from a: seq={n} ttl=64 time=1.0 ms\n");
+            "PING a (a): 56 data bytes\n".to_string()
+                + &numbers.iter().map(reply).collect::<String>()
+        };
+        assert!(!ping(&(run(&[43_199, 43_200]) + &run(&[1, 2]))).unwrap().1.contains("lost"));
+        let all: Vec<u16> = (0..200).filter(|n| *n != 7).collect();
+        assert!(
+            ping(&(run(&all) + "199 received, 0% packet loss")).unwrap().1.ends_with("loss=0.5%'")
+        );
         let seldom = ping("ttl=1 time=1 ms\n99999 received, 0.001% packet loss").unwrap().1;
         assert!(seldom.ends_with("loss=0.001%'"), "{seldom}");
     }
