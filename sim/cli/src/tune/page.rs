@@ -276,7 +276,7 @@ impl Page<'_> {
             line.extend(named.iter().map(|(_, price)| did(&price.met[at])));
             rows.push(line);
         }
-        let told = "Seeds in which the leader was lost, and how long no write was answered. How \
+        let told = "Seeds in which an election followed, and how long no write was answered. How \
                     often a trouble comes is assumed unless you say it: --survive 'disk_stall 1s \
                     4/month'.";
         vec![Part::Table(rows, 2), Part::Text(told.to_string())]
