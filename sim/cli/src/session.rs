@@ -3,6 +3,7 @@
 //! usage with the nearest word, and not the failure of ten thousand seeds.
 
 use std::fs;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -225,9 +226,18 @@ pub fn write_whole(path: &Path, text: &str) -> Result<(), Failure> {
 }
 
 /// Refuses a place where no file can be written, before the work is done that is to fill it; and a file that
-/// is there and by its ending of another kind, as the profile that was just read.
+/// is there and of another kind by its ending and its first bytes, as the profile that was just read.
 pub fn writable(path: &Path, kind: &str) -> Result<(), Failure> {
-    if path.is_file() && path.extension().is_some_and(|own| !own.eq_ignore_ascii_case(kind)) {
+    let begins = |head: &[u8]| {
+        let mut first = vec![0; head.len()];
+        fs::File::open(path).is_ok_and(|mut file| file.read_exact(&mut first).is_ok())
+            && first == head
+    };
+    let heads = [("html", b"<!doctype html>".as_slice()), ("json", b"[\n{")];
+    if path.is_file()
+        && path.extension().is_some_and(|own| !own.eq_ignore_ascii_case(kind))
+        && !heads.iter().any(|(of, head)| *of == kind && begins(head))
+    {
         let text = format!("{} is there, and is no .{kind} file: name another", path.display());
         return Err(Failure::usage(text));
     }
