@@ -32,12 +32,18 @@ pub fn ended_by(mut child: Child, signal: Signal) -> Option<i32> {
     child.wait().unwrap().code()
 }
 
-#[test]
-fn a_disk_and_a_peer_become_a_machine_that_runs() {
+/// A peer, and where it listens.
+fn listener() -> (Child, String) {
     let peer = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let mut listener =
         command(root(), &["probe", "--listen", &peer]).stderr(Stdio::piped()).spawn().unwrap();
     BufReader::new(listener.stderr.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+    (listener, peer)
+}
+
+#[test]
+fn a_disk_and_a_peer_become_a_machine_that_runs() {
+    let (listener, peer) = listener();
     let (dir, file) =
         (scratch("probe-disk"), scratch("probe-out").join("mine.toml").display().to_string());
     let line = format!(
@@ -80,21 +86,42 @@ fn nothing_stays_after_a_signal_nor_for_long_after_a_kill() {
 }
 
 #[test]
-fn a_signal_keeps_what_was_measured_and_replaces_no_profile() {
+fn a_signal_keeps_what_was_measured_even_of_a_peer_that_stalls_and_replaces_no_profile() {
     let (dir, file) = (scratch("probe-short"), scratch("probe-short-out").join("mine.toml"));
     let interrupted = || {
-        let line = ["probe", "--time", "1h", "--bytes", "2MB", "--out", file.to_str().unwrap()];
-        assert_eq!(ended_by(at_work(&line, &dir, "0/log"), Signal::INT), Some(130));
-        assert!(is_empty(&dir));
+        let (listener, peer) = listener();
+        let out = file.to_str().unwrap();
+        let line = ["probe", "--peer", &peer, "--time", "1h", "--bytes", "9MB", "--out", out];
+        let probe = at_work(&line, &dir, "0/log");
+        std::thread::sleep(Duration::from_millis(1_500));
+        kill_process(Pid::from_child(&listener), Signal::STOP).unwrap();
+        std::thread::sleep(Duration::from_millis(100));
+        let code = ended_by(probe, Signal::INT);
+        ended_by(listener, Signal::KILL);
+        assert_eq!((code, is_empty(&dir)), (Some(130), true));
         fs::read_to_string(&file).unwrap_or_default()
     };
+    let all = ["timers, in", "syncs after", "round trips to 127"];
     // A signal waits for no machine that stalls.
-    let profile = (0..3).map(|_| interrupted()).find(|text| !text.is_empty()).unwrap();
+    let mut tries = (0..3).map(|_| (fs::remove_file(&file), interrupted()).1);
+    let profile = tries.find(|text| all.iter().all(|origin| text.contains(origin))).unwrap();
     let seconds = profile.split_once(" timers, in ").unwrap().1.split(' ').next().unwrap();
     assert!(seconds.parse::<u64>().unwrap() < 3_000 && !profile.contains("one burst"), "{profile}");
     run(&format!("leader_crash --set count=50 profile={}", file.display()));
-    fs::write(&file, "mine").unwrap();
-    assert_eq!(interrupted(), "mine");
+    assert_eq!(interrupted(), profile);
+}
+
+#[test]
+fn a_page_or_a_trace_replaces_its_own_kind_by_any_name_and_no_profile() {
+    let dir = scratch("probe-kinds");
+    let [page, trace, profile] =
+        ["p.htm", "p.trace", "p.toml"].map(|name| dir.join(name).display().to_string());
+    for _ in 0..2 {
+        run(&format!("leader_crash --report {page} --perfetto {trace} --set count=20"));
+    }
+    fs::write(&profile, "[cores]\nvalue = \"2\"\n").unwrap();
+    refused(&["run", "leader_crash", "--report", &profile], 64, "name another");
+    refused(&["run", "leader_crash", "--perfetto", &profile], 64, "name another");
 }
 
 #[test]

@@ -8,7 +8,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use host::unit::{Rate, Size, nanos};
 use host::{Chunks, Class, Host, OpenMode, Rng};
@@ -18,6 +18,7 @@ use rustix::fs::{Advice, fadvise, statfs, statvfs};
 use super::samples::rounded;
 use crate::interrupt::Interrupt;
 use crate::session::Failure;
+use crate::terminal::err;
 
 /// How such folders begin.
 const PREFIX: &str = ".wavetank-measures-";
@@ -70,6 +71,7 @@ impl Scratch {
             return Err(failed(io::Error::other(why)));
         }
         interrupt.last_words(move || {
+            err("interrupted; what was under way did not end in time, and nothing of it is kept\n");
             let _ = fs::remove_dir_all(path);
             std::process::exit(exit::INTERRUPTED);
         });
@@ -122,12 +124,21 @@ impl Log {
     }
 }
 
-/// Speeds of writing at most so many bytes to the device, as long as it `goes_on`, and of reading them.
-pub fn bandwidths(dir: &Path, bytes: u64, goes_on: impl Fn() -> bool) -> io::Result<[Rate; 2]> {
+/// Speeds of writing at most so many bytes to the device within about this time, and of reading them; none
+/// as soon as they are no longer `wanted`.
+pub fn bandwidths(
+    dir: &Path,
+    bytes: u64,
+    time: Duration,
+    wanted: impl Fn() -> bool,
+) -> io::Result<Option<[Rate; 2]>> {
     let path = dir.join("bulk");
     let (mut file, mut block) = (File::create(&path)?, noise(BLOCK.min(bytes)));
     let (begun, size, mut blocks) = (Instant::now(), block.len() as u64, 0);
-    while blocks == 0 || ((blocks + 1) * size <= bytes && goes_on()) {
+    while blocks == 0 || ((blocks + 1) * size <= bytes && begun.elapsed() < time) {
+        if !wanted() {
+            return Ok(None);
+        }
         file.write_all(&block)?;
         blocks += 1;
         if blocks % BLOCKS_A_SYNC == 0 {
@@ -138,8 +149,8 @@ pub fn bandwidths(dir: &Path, bytes: u64, goes_on: impl Fn() -> bool) -> io::Res
     let write = speed(blocks * size, begun);
     fadvise(&file, 0, None, Advice::DontNeed)?;
     let (mut file, begun) = (File::open(&path)?, Instant::now());
-    (0..blocks).try_for_each(|_| file.read_exact(&mut block))?;
+    (0..blocks).take_while(|_| wanted()).try_for_each(|_| file.read_exact(&mut block))?;
     let read = speed(blocks * size, begun);
     fs::remove_file(path)?;
-    Ok([write, read])
+    Ok(wanted().then_some([write, read]))
 }

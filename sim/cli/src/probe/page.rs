@@ -112,6 +112,10 @@ impl Page<'_> {
 
     fn how_sure(&self) -> Vec<String> {
         let mut said = self.notes.clone();
+        let unseen = self.survey.ns.iter().filter(|(_, ns)| ns.is_empty());
+        said.extend(
+            unseen.map(|(of, _)| format!("{}: no sample, so it is not in the profile.", name(of))),
+        );
         for (of, samples) in
             self.survey.samples().into_iter().filter(|(of, _)| !matches!(of, Of::Append | Of::Wake))
         {

@@ -29,8 +29,6 @@ use crate::session::Failure;
 const PACE: Duration = Duration::from_micros(7_300);
 /// How often it is looked whether all are done.
 const LOOK: Duration = Duration::from_millis(50);
-/// How long after a signal those who measure have to hand in their samples.
-const HANDING_IN: Duration = Duration::from_millis(500);
 /// What a disk or a peer may take beyond the time.
 const OVERDUE: Duration = Duration::from_secs(40);
 
@@ -83,7 +81,7 @@ struct Crew<T> {
     /// What each is about, for its errors.
     all: Vec<(String, mpsc::Receiver<io::Result<T>>)>,
     machines: Vec<Machine>,
-    /// Tells them to end before their time.
+    /// Tells those who hold their thread to let go.
     over: Arc<AtomicBool>,
 }
 
@@ -111,7 +109,7 @@ impl<T: Send + 'static> Crew<T> {
         Ok(())
     }
 
-    /// What they come to in about this time, or have at a signal; the first error ends all.
+    /// What they come to in about this time; the first error ends all.
     fn results(mut self, time: Duration, stop: &AtomicBool) -> Result<Vec<T>, Failure> {
         let (begun, mut results) = (Instant::now(), Vec::new());
         let mut progress = Progress::new("measuring", time.as_secs());
@@ -132,12 +130,6 @@ impl<T: Send + 'static> Crew<T> {
             }
         }
         progress.clear();
-        self.over.store(true, Ordering::SeqCst);
-        let end = Instant::now() + HANDING_IN;
-        for (_, result) in &self.all {
-            let left = end.saturating_duration_since(Instant::now());
-            results.extend(result.recv_timeout(left).ok().and_then(Result::ok));
-        }
         Ok(results)
     }
 }
@@ -145,6 +137,7 @@ impl<T: Send + 'static> Crew<T> {
 impl<T> Drop for Crew<T> {
     /// Nothing is written any more when the folder goes.
     fn drop(&mut self) {
+        self.over.store(true, Ordering::SeqCst);
         self.machines.drain(..).for_each(Machine::shutdown);
     }
 }
@@ -159,16 +152,12 @@ struct Beat {
 }
 
 impl Beat {
-    fn is_over(&self) -> bool {
-        self.over.load(Ordering::SeqCst)
-    }
-
     /// Holds the thread until the next one, if there is one. Timers of hosts ring by the millisecond, each
     /// host at its own.
     fn next(&self) -> bool {
         let (now, pace) = (nanos(self.begun.elapsed()), nanos(self.pace));
         let due = Duration::from_nanos(now + pace - now % pace);
-        while due < self.time && !self.is_over() {
+        while due < self.time && !self.over.load(Ordering::SeqCst) {
             let Some(wait) = due.checked_sub(self.begun.elapsed()) else { return true };
             std::thread::sleep(wait.min(LOOK));
         }
@@ -176,49 +165,55 @@ impl Beat {
     }
 }
 
-type Taken = io::Result<Vec<(Of, Vec<u64>)>>;
+/// Takes each sample at once: who stalls when a signal comes has handed in those before.
+type Taken = mpsc::Sender<u64>;
 
-async fn syncs(host: Host, value: Size, beat: Beat) -> Taken {
-    let (log, mut all) = (Log::open(&host, value).await?, Vec::new());
-    while beat.next() || all.is_empty() {
-        all.push(log.write().await?);
+async fn syncs(
+    host: Host,
+    value: Size,
+    beat: Beat,
+    [appends, syncs]: [Taken; 2],
+) -> io::Result<()> {
+    let (log, mut first) = (Log::open(&host, value).await?, true);
+    while beat.next() | std::mem::take(&mut first) {
+        let [append, sync] = log.write().await?;
+        _ = (appends.send(append), syncs.send(sync));
     }
-    let part = |i: usize| all.iter().map(|both| both[i]).collect();
-    Ok(vec![(Of::Append, part(0)), (Of::Sync, part(1))])
+    Ok(())
 }
 
-async fn round_trips(host: Host, peer: String, beat: Beat) -> Taken {
-    let (mut link, mut all) = (Link::to(host, &peer).await?, Vec::new());
-    while beat.next() || all.is_empty() {
-        all.push(link.round_trip().await?);
+async fn round_trips(host: Host, peer: String, beat: Beat, taken: Taken) -> io::Result<()> {
+    let (mut link, mut first) = (Link::to(host, &peer).await?, true);
+    while beat.next() | std::mem::take(&mut first) {
+        _ = taken.send(link.round_trip().await?);
     }
-    Ok(vec![(Of::RoundTrip(peer), all)])
+    Ok(())
 }
 
 /// One timer after the other without a gap, so that each time the process stands still is seen.
-async fn timers(host: Host, beat: Beat) -> Taken {
-    let (clock, mut all) = (host.clock(), Vec::new());
+async fn timers(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
+    let clock = host.clock();
     let (mut due, end) = (clock.now(), clock.now() + beat.time);
-    while (due < end && !beat.is_over()) || all.is_empty() {
+    while due < end {
         due = due + beat.pace;
         clock.sleep_until(due).await;
         let late = clock.now().since(due);
-        all.push(nanos(late));
+        _ = taken.send(nanos(late));
         if late > beat.pace {
             due = due + late;
         }
     }
-    Ok(vec![(Of::Timer, all)])
+    Ok(())
 }
 
 /// From handing a task to a thread that sleeps until it runs there.
-async fn wakings(host: Host, beat: Beat) -> Taken {
-    let (other, (took, all)) = (host.thread("sleeps"), mpsc::channel());
+async fn wakings(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
+    let other = host.thread("sleeps");
     while beat.next() {
-        let (took, handed) = (took.clone(), Instant::now());
+        let (took, handed) = (taken.clone(), Instant::now());
         other.spawn("wakes", async move { _ = took.send(nanos(handed.elapsed())) }).join().await;
     }
-    Ok(vec![(Of::Wake, all.try_iter().collect())])
+    Ok(())
 }
 
 impl Survey {
@@ -232,6 +227,12 @@ impl Survey {
         let (mut crew, begun) = (Crew::new(), Instant::now());
         let over = Arc::clone(&crew.over);
         let beat = |pace| Beat { begun, pace, time, over: Arc::clone(&over) };
+        let mut all = Vec::new();
+        let mut taken = |of: Of| {
+            let (taken, samples) = mpsc::channel();
+            all.push((of, samples));
+            taken
+        };
         let records = plan.bytes.0 / 2 / plan.value.0 / plan.writers;
         if records == 0 || plan.bytes.0 < 1_000_000 {
             return Err(Failure::usage("--bytes: too few; it takes 1MB, and two values, at least"));
@@ -242,20 +243,21 @@ impl Survey {
             let about = scratch.within.display().to_string();
             for _ in 0..plan.writers {
                 crew.start(&about, Some(&scratch.path), |host| {
-                    syncs(host, plan.value, beat(pace))
+                    syncs(host, plan.value, beat(pace), [Of::Append, Of::Sync].map(&mut taken))
                 })?;
             }
         }
         for peer in plan.peers {
             crew.start(&format!("peer {peer}"), None, |host| {
-                round_trips(host, peer.clone(), beat(PACE))
+                round_trips(host, peer.clone(), beat(PACE), taken(Of::RoundTrip(peer.clone())))
             })?;
         }
         // Out of step with the others.
-        crew.start("threads", None, |host| wakings(host, beat(PACE * 13 / 7)))?;
-        crew.start("timers", None, |host| timers(host, beat(PACE)))?;
-        for (of, ns) in crew.results(time, stop)?.into_iter().flatten() {
-            self.ns.entry(of).or_default().extend(ns);
+        crew.start("threads", None, |host| wakings(host, beat(PACE * 13 / 7), taken(Of::Wake)))?;
+        crew.start("timers", None, |host| timers(host, beat(PACE), taken(Of::Timer)))?;
+        crew.results(time, stop)?;
+        for (of, samples) in all {
+            self.ns.entry(of).or_default().extend(samples.try_iter());
         }
         self.time += if stop.load(Ordering::SeqCst) { begun.elapsed().min(time) } else { time };
         Ok(())
@@ -271,12 +273,13 @@ impl Survey {
         let (each, bytes) = (time / (2 + plan.peers.len() as u32), plan.bytes.0 / 2);
         let whole = || !stop.load(Ordering::SeqCst);
         if let Some(scratch) = plan.scratch.filter(|_| whole()) {
-            let begun = Instant::now();
-            let goes_on = || begun.elapsed() < each && whole();
-            let both = disk::bandwidths(&scratch.path, bytes, goes_on);
+            let both = disk::bandwidths(&scratch.path, bytes, each, whole);
             let both = both.map_err(|why| Failure::io(&scratch.within, &why))?;
-            self.speeds
-                .extend(["disk_write_bandwidth", "disk_read_bandwidth"].into_iter().zip(both));
+            self.speeds.extend(
+                ["disk_write_bandwidth", "disk_read_bandwidth"]
+                    .into_iter()
+                    .zip(both.into_iter().flatten()),
+            );
         }
         let mut links = Vec::new();
         for peer in plan.peers.iter().take_while(|_| whole()) {
@@ -286,10 +289,9 @@ impl Survey {
             })?;
             links.extend(crew.results(each, stop)?);
         }
-        self.speeds.extend(links.into_iter().min().map(|slowest| ("link_bandwidth", slowest)));
-        if !whole() {
-            self.speeds.clear();
-        }
+        self.speeds.extend(
+            links.into_iter().min().filter(|_| whole()).map(|slowest| ("link_bandwidth", slowest)),
+        );
         Ok(())
     }
 
