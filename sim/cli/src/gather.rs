@@ -29,9 +29,9 @@ use crate::terminal::err;
 
 /// Memory that a worker process may hold.
 const MEMORY: &str = "4GiB";
-/// Wall time after which a seed without a result is ended; at full scale one takes a minute on a good day.
-const PATIENCE: Duration = Duration::from_secs(60);
-const PATIENCE_FULL: Duration = Duration::from_secs(600);
+/// Wall time after which a seed without a result is taken to hang. The heaviest take a minute, and what
+/// becomes of them goes into pages that must not depend on the machine's speed.
+const PATIENCE: Duration = Duration::from_secs(600);
 
 /// What to run.
 pub struct Order {
@@ -219,7 +219,5 @@ fn launch(session: &Session, order: &Order) -> Result<Launch, Failure> {
     let mut arguments: Vec<String> = fixed.iter().map(|a| (*a).to_string()).collect();
     arguments.extend(changes.arguments());
     let contents = contents(&order.scenario, &options);
-    let full = order.sets.iter().any(|(key, _)| key == "scale");
-    let patience = if full { PATIENCE_FULL } else { PATIENCE };
-    Ok(Launch { arguments, contents, patience })
+    Ok(Launch { arguments, contents, patience: PATIENCE })
 }
