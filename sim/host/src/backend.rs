@@ -250,46 +250,82 @@ pub trait Backend: Send + Sync + 'static {
     fn planted(&self, plant: &'static str) -> bool;
 }
 
-/// An operation in flight. Dropping it forgets the ticket.
-pub struct OpFuture {
-    backend: Arc<dyn Backend>,
-    op: Option<Op>,
-    ticket: Option<Ticket>,
+/// How far an operation has come.
+enum Progress {
+    Fresh(Op),
+    Submitted(Ticket),
+    Over,
 }
 
-impl OpFuture {
-    /// Submits at the first poll, so that a future that is never polled does nothing.
-    pub fn new(backend: Arc<dyn Backend>, op: Op) -> OpFuture {
-        OpFuture { backend, op: Some(op), ticket: None }
-    }
-
-    /// Submits now, for operations whose order of submission matters.
-    pub fn started(backend: Arc<dyn Backend>, op: Op) -> OpFuture {
-        let ticket = backend.submit(op);
-        OpFuture { backend, op: None, ticket: Some(ticket) }
-    }
-}
-
-impl Future for OpFuture {
-    type Output = io::Result<Done>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        if let Some(op) = self.op.take() {
-            self.ticket = Some(self.backend.submit(op));
-        }
-        let ticket = self.ticket.expect("polled after completion");
-        let outcome = self.backend.poll(ticket, cx);
-        if outcome.is_ready() {
-            self.ticket = None;
+impl Progress {
+    #[inline]
+    fn poll(&mut self, backend: &dyn Backend, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
+        let ticket = match std::mem::replace(self, Progress::Over) {
+            Progress::Fresh(op) => backend.submit(op),
+            Progress::Submitted(ticket) => ticket,
+            Progress::Over => panic!("polled after completion"),
+        };
+        let outcome = backend.poll(ticket, cx);
+        if outcome.is_pending() {
+            *self = Progress::Submitted(ticket);
         }
         outcome
     }
-}
 
-impl Drop for OpFuture {
-    fn drop(&mut self) {
-        if let Some(ticket) = self.ticket {
-            self.backend.forget(ticket);
+    #[inline]
+    fn forget(&self, backend: &dyn Backend) {
+        if let Progress::Submitted(ticket) = self {
+            backend.forget(*ticket);
         }
     }
 }
+
+/// An operation in flight. Dropping it forgets the ticket.
+pub struct OpFuture(Arc<dyn Backend>, Progress);
+
+impl OpFuture {
+    /// Submits at the first poll, so that a future that is never polled does nothing.
+    #[inline]
+    pub fn new(backend: Arc<dyn Backend>, op: Op) -> OpFuture {
+        OpFuture(backend, Progress::Fresh(op))
+    }
+
+    /// Submits now, for operations whose order of submission matters.
+    #[inline]
+    pub fn started(backend: Arc<dyn Backend>, op: Op) -> OpFuture {
+        let ticket = backend.submit(op);
+        OpFuture(backend, Progress::Submitted(ticket))
+    }
+}
+
+/// The same on a backend that is borrowed, which spares two atomic operations.
+pub(crate) struct Asked<'a>(&'a Arc<dyn Backend>, Progress);
+
+/// Submits at the first poll.
+#[inline]
+pub(crate) fn ask(backend: &Arc<dyn Backend>, op: Op) -> Asked<'_> {
+    Asked(backend, Progress::Fresh(op))
+}
+
+macro_rules! in_flight {
+    ($($future:ty),*) => {$(
+        impl Future for $future {
+            type Output = io::Result<Done>;
+
+            #[inline]
+            fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+                let Self(backend, progress) = self.get_mut();
+                progress.poll(backend.as_ref(), cx)
+            }
+        }
+
+        impl Drop for $future {
+            #[inline]
+            fn drop(&mut self) {
+                self.1.forget(self.0.as_ref());
+            }
+        }
+    )*};
+}
+
+in_flight!(OpFuture, Asked<'_>);

@@ -13,11 +13,13 @@ pub struct Chunks {
 
 impl Chunks {
     /// Nothing.
+    #[inline]
     pub fn new() -> Chunks {
         Chunks::default()
     }
 
     /// Adds a slice at the end; empty ones vanish.
+    #[inline]
     pub fn push(&mut self, part: Bytes) {
         if part.is_empty() {
             return;
@@ -31,22 +33,35 @@ impl Chunks {
 
     /// Adds all slices of another rope.
     pub fn extend(&mut self, other: &Chunks) {
+        self.rest.reserve(other.rest.len() + usize::from(!self.is_empty()));
         for part in other.parts() {
             self.push(part.clone());
         }
     }
 
     /// The slices in order.
+    #[inline]
     pub fn parts(&self) -> impl Iterator<Item = &Bytes> {
         std::iter::once(&self.head).chain(self.rest.iter()).filter(|p| !p.is_empty())
     }
 
+    /// The slice at that place among them.
+    #[inline]
+    pub fn part(&self, at: usize) -> Option<&Bytes> {
+        match at.checked_sub(1) {
+            None => Some(&self.head).filter(|head| !head.is_empty()),
+            Some(at) => self.rest.get(at),
+        }
+    }
+
     /// Length in bytes.
+    #[inline]
     pub fn len(&self) -> u64 {
         self.head.len() as u64 + self.rest.iter().map(|p| p.len() as u64).sum::<u64>()
     }
 
     /// Whether it holds no byte.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.head.is_empty()
     }
@@ -90,12 +105,14 @@ impl Chunks {
 }
 
 impl From<Bytes> for Chunks {
+    #[inline]
     fn from(head: Bytes) -> Chunks {
         Chunks { head, rest: Vec::new() }
     }
 }
 
 impl From<Vec<u8>> for Chunks {
+    #[inline]
     fn from(bytes: Vec<u8>) -> Chunks {
         Bytes::from(bytes).into()
     }
@@ -124,6 +141,7 @@ mod tests {
                 rope.push(part.into());
             }
             prop_assert_eq!(rope.len() as usize, flat.len());
+            prop_assert!((0..).map_while(|at| rope.part(at)).eq(rope.parts()));
             let (a, b) = (a.min(flat.len()), b.min(flat.len()));
             let (a, b) = (a.min(b), a.max(b));
             prop_assert_eq!(&rope.slice(a as u64, (b - a) as u64).to_bytes()[..], &flat[a..b]);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::backend::{Backend, Op, OpFuture};
+use crate::backend::{Backend, Op, OpFuture, ask};
 
 /// A point on a host's monotonic clock, in nanoseconds since an arbitrary origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -25,6 +25,7 @@ impl Mono {
     pub const NEVER: Mono = Mono(u64::MAX);
 
     /// Time from `earlier` to here; zero if it lies later.
+    #[inline]
     pub fn since(self, earlier: Mono) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -32,6 +33,7 @@ impl Mono {
 
 impl Add<Duration> for Mono {
     type Output = Mono;
+    #[inline]
     fn add(self, d: Duration) -> Mono {
         Mono(self.0.saturating_add(u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -39,6 +41,7 @@ impl Add<Duration> for Mono {
 
 impl Sub<Duration> for Mono {
     type Output = Mono;
+    #[inline]
     fn sub(self, d: Duration) -> Mono {
         Mono(self.0.saturating_sub(u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -71,6 +74,7 @@ pub struct Clock {
 
 impl Clock {
     /// The monotonic clock. It goes on while the machine sleeps.
+    #[inline]
     pub fn now(&self) -> Mono {
         self.backend.now()
     }
@@ -89,7 +93,7 @@ impl Clock {
     /// Sleeps until `until`, never less.
     pub async fn sleep_until(&self, until: Mono) {
         if until > self.now() {
-            let _ = OpFuture::new(self.backend.clone(), Op::Sleep { until }).await;
+            let _ = ask(&self.backend, Op::Sleep { until }).await;
         }
     }
 
@@ -101,7 +105,7 @@ impl Clock {
     /// The outcome of `work`, or `None` once `span` has passed. `work` is dropped then.
     pub async fn within<T>(&self, span: Duration, work: impl Future<Output = T>) -> Option<T> {
         let mut work = std::pin::pin!(work);
-        let sleep = OpFuture::new(self.backend.clone(), Op::Sleep { until: self.now() + span });
+        let sleep = ask(&self.backend, Op::Sleep { until: self.now() + span });
         let mut sleep = std::pin::pin!(sleep);
         std::future::poll_fn(|cx| {
             if let Poll::Ready(out) = work.as_mut().poll(cx) {
@@ -128,6 +132,7 @@ pub struct Alarm {
 
 impl Alarm {
     /// The alarm goes off at `when`; replaces what was set before.
+    #[inline]
     pub fn set(&mut self, when: Mono) {
         self.wanted = when;
         if self.armed.as_ref().is_some_and(|(at, _)| when < *at) {
@@ -141,6 +146,7 @@ impl Alarm {
     }
 
     /// Completes when the alarm goes off, and clears it.
+    #[inline]
     pub fn poll_ring(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             if self.wanted == Mono::NEVER {

@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::Chunks;
-use crate::backend::{Backend, Class, Done, FileId, Op, OpFuture, OpenMode, answered};
+use crate::backend::{Asked, Backend, Class, Done, FileId, Op, OpenMode, answered, ask};
 
 /// The host's disk.
 #[derive(Clone)]
@@ -28,8 +28,8 @@ impl Disk {
         if path.is_empty() { String::new() } else { format!("{}{path}", self.folder) }
     }
 
-    fn op(&self, op: Op) -> OpFuture {
-        OpFuture::new(self.backend.clone(), op)
+    fn op(&self, op: Op) -> Asked<'_> {
+        ask(&self.backend, op)
     }
 
     /// Opens a file. `NotFound` if it must exist and does not.
@@ -87,8 +87,8 @@ pub struct File {
 }
 
 impl File {
-    fn op(&self, op: Op) -> OpFuture {
-        OpFuture::new(self.inner.backend.clone(), op)
+    fn op(&self, op: Op) -> Asked<'_> {
+        ask(&self.inner.backend, op)
     }
 
     /// Appends and returns the offset at which `data` begins.

@@ -56,17 +56,20 @@ pub struct Facts<'a>(&'a mut Vec<u8>);
 
 impl<'a> Facts<'a> {
     /// Facts are collected into this buffer.
+    #[inline]
     pub fn new(buffer: &'a mut Vec<u8>) -> Facts<'a> {
         Facts(buffer)
     }
 
     /// A number.
+    #[inline]
     pub fn num(&mut self, n: u64) -> &mut Self {
         self.0.extend_from_slice(&n.to_le_bytes());
         self
     }
 
     /// A word; its length goes in as well, so that two words never run together.
+    #[inline]
     pub fn word(&mut self, s: &str) -> &mut Self {
         self.num(s.len() as u64);
         self.0.extend_from_slice(s.as_bytes());
@@ -83,6 +86,7 @@ pub trait Fact {
 macro_rules! note {
     ($($kind:ty),* => |$facts:ident, $it:ident| $how:expr) => {
         $(impl Fact for $kind {
+            #[inline]
             fn note(&self, $facts: &mut Facts<'_>) {
                 let $it = self;
                 $how;

@@ -105,6 +105,12 @@ impl Host {
         Clock { backend: self.backend.clone() }
     }
 
+    /// The monotonic clock, as [`Clock::now`] reads it.
+    #[inline]
+    pub fn now(&self) -> Mono {
+        self.backend.now()
+    }
+
     /// The host's memory.
     pub fn memory(&self) -> Memory {
         Memory { backend: self.backend.clone() }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::backend::{Backend, ClaimId, MemoryOp, Op, OpFuture};
+use crate::backend::{Backend, ClaimId, MemoryOp, Op, ask};
 
 /// A host's memory. Cheap to clone.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ impl Memory {
     /// Collects everything that nobody claims, and compacts the rest: every thread of the host stands still
     /// meanwhile. Without a collector there is nothing to do.
     pub async fn collect(&self) {
-        let _ = OpFuture::new(self.backend.clone(), Op::Collect).await;
+        let _ = ask(&self.backend, Op::Collect).await;
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::Chunks;
 use crate::backend::{
     Backend, Class, Close, ConnId, Done, ListenerId, Op, OpFuture, Style, TrySendError, answered,
+    ask,
 };
 
 /// Where to dial or listen: `n3:7000` in simulation, `127.0.0.1:7000` in reality. Simulated machines have
@@ -40,14 +41,14 @@ impl Net {
     /// Listens; `AddrInUse` if somebody does already.
     pub async fn listen(&self, addr: &Addr) -> io::Result<Listener> {
         let listen = Op::Listen { addr: addr.clone() };
-        let done = OpFuture::new(self.backend.clone(), listen).await?;
+        let done = ask(&self.backend, listen).await?;
         answered!(done, Number(id) => Listener { backend: self.backend.clone(), id })
     }
 
     /// Dials. `TimedOut` after `within`, `ConnectionRefused` if the host lives and nobody listens.
     pub async fn dial(&self, addr: &Addr, within: Duration, style: Style) -> io::Result<Conn> {
         let op = Op::Dial { addr: addr.clone(), within, style };
-        conn(&self.backend, OpFuture::new(self.backend.clone(), op).await?)
+        conn(&self.backend, ask(&self.backend, op).await?)
     }
 }
 
@@ -69,7 +70,7 @@ impl Listener {
     /// The next connection.
     pub async fn accept(&self) -> io::Result<Conn> {
         let op = Op::Accept { listener: self.id };
-        conn(&self.backend, OpFuture::new(self.backend.clone(), op).await?)
+        conn(&self.backend, ask(&self.backend, op).await?)
     }
 
     /// Stops listening at once, also while somebody waits for a connection.
@@ -112,6 +113,7 @@ pub struct Sender {
 
 impl Sender {
     /// Sends a frame once the window has room for it. Frames are sent in the order of the calls.
+    #[inline]
     pub fn send(
         &mut self,
         class: Class,
@@ -122,6 +124,7 @@ impl Sender {
     }
 
     /// Sends a frame if the window has room for it now.
+    #[inline]
     pub fn try_send(&mut self, class: Class, frame: Chunks) -> Result<(), TrySendError> {
         self.backend.try_send(self.id, class, frame)
     }
@@ -163,7 +166,7 @@ pub struct Receiver {
 impl Receiver {
     /// The next frame; `None` after an orderly close, an error after a reset.
     pub async fn recv(&mut self) -> io::Result<Option<Chunks>> {
-        let done = OpFuture::new(self.backend.clone(), Op::Recv { conn: self.id }).await?;
+        let done = ask(&self.backend, Op::Recv { conn: self.id }).await?;
         answered!(done, Frame(frame) => frame)
     }
 }

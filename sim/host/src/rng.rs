@@ -11,11 +11,13 @@ pub struct Rng(ChaCha12Rng);
 
 impl Rng {
     /// The stream under this key.
+    #[inline]
     pub fn from_key(key: [u8; 32]) -> Rng {
         Rng(ChaCha12Rng::from_seed(key))
     }
 
     /// 64 random bits.
+    #[inline]
     pub fn bits(&mut self) -> u64 {
         self.0.next_u64()
     }

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use tokio_real::task::unconstrained;
 
-use crate::backend::{Backend, Op, OpFuture, TaskId, ThreadId};
+use crate::backend::{Asked, Backend, Op, TaskId, ThreadId, ask};
 
 /// An amount of work of a named kind. Simulated, the profile's price list turns it into time on thread and
 /// core (`[cost.snapshot_serialize] base, per_mb`); a kind without a price is free. Real: ignored.
@@ -45,7 +45,7 @@ impl Thread {
     /// Runs `work`, which takes as long as the profile says (simulated) or as it takes (real). Call it from a
     /// task of this thread.
     pub async fn run<R>(&self, work: Work, job: impl FnOnce() -> R) -> R {
-        let _ = OpFuture::new(self.backend.clone(), Op::Hold { thread: self.id, work }).await;
+        let _ = ask(&self.backend, Op::Hold { thread: self.id, work }).await;
         job()
     }
 
@@ -57,7 +57,7 @@ impl Thread {
     /// parked inside one poll, so neither `cancel` nor a time limit around this call cuts it short; put the
     /// limit inside. Simulated, dropping the future lets go of the thread at once.
     pub async fn block<T>(&self, work: impl Future<Output = T>) -> T {
-        let hold = OpFuture::new(self.backend.clone(), Op::Block { thread: self.id });
+        let hold = ask(&self.backend, Op::Block { thread: self.id });
         let mut hold = std::pin::pin!(hold);
         // A parked thread has nobody to yield to, so tokio must not ask it to.
         let mut work = std::pin::pin!(unconstrained(work));
@@ -111,7 +111,7 @@ impl Wake for Parked {
 
 /// Parks this OS thread until `work` has ended. Pending only if the boot ended first: then the task is to
 /// be dropped, and its thread must be free for that.
-fn park<T>(mut hold: Pin<&mut OpFuture>, mut work: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
+fn park<T>(mut hold: Pin<&mut Asked<'_>>, mut work: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
     let parked = Arc::new(Parked { thread: std::thread::current(), woken: AtomicBool::new(false) });
     let waker = Waker::from(parked.clone());
     let mut cx = Context::from_waker(&waker);
@@ -137,7 +137,7 @@ pub struct Task {
 impl Task {
     /// Waits until the task has ended, however it ended.
     pub async fn join(self) {
-        let _ = OpFuture::new(self.backend.clone(), Op::Join { task: self.id }).await;
+        let _ = ask(&self.backend, Op::Join { task: self.id }).await;
     }
 
     /// Ends the task.

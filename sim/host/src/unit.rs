@@ -91,6 +91,7 @@ impl Quantiles {
 }
 
 /// A duration in nanoseconds; saturates after 584 years.
+#[inline]
 pub fn nanos(d: Duration) -> u64 {
     u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -3,7 +3,6 @@
 //! What needs the thread, the clock or the disk of a host is decided in `world`; here is no law.
 
 use std::io;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use host::arm::{
 use host::{Chunks, Class, Event, Mono, TrySendError, Wall};
 
 use crate::draw::mix;
-use crate::shared::{Locked, Shared};
+use crate::shared::{Lent, Shared};
 use crate::task::spawn;
 use crate::world::{Request, Waits, World};
 
@@ -24,19 +23,20 @@ const NEVER: Ticket = Ticket::MAX;
 
 /// One boot of a simulated host.
 pub struct SimBackend {
-    shared: Arc<Shared>,
+    shared: Shared,
     host: usize,
     boot: u32,
     name: String,
 }
 
 impl SimBackend {
-    pub(crate) fn new(shared: Arc<Shared>, host: usize, boot: u32, name: String) -> SimBackend {
+    pub(crate) fn new(shared: Shared, host: usize, boot: u32, name: String) -> SimBackend {
         SimBackend { shared, host, boot, name }
     }
 
     /// The world, unless this boot is over.
-    fn world(&self) -> Option<Locked<'_, World>> {
+    #[inline(always)]
+    fn world(&self) -> Option<Lent<World>> {
         let world = self.shared.world_if_any()?;
         let host = &world.hosts[self.host];
         (host.live && host.boot == self.boot).then_some(world)
@@ -149,7 +149,7 @@ impl Arm for SimBackend {
 
     fn spawn(&self, thread: ThreadId, what: &'static str, task: BoxFuture) -> TaskId {
         let Some(mut world) = self.world() else { return u64::MAX };
-        spawn(&self.shared, &mut world, self.host, thread, what, task)
+        spawn(self.shared, &mut world, self.host, thread, what, task)
     }
 
     fn cancel(&self, task: TaskId) {
@@ -218,9 +218,7 @@ impl Arm for SimBackend {
     }
 
     fn emit(&self, event: &dyn Event) {
-        if self.world().is_some() {
-            self.shared.emit(self.host, event);
-        }
+        self.act(|world| self.shared.emit(world, self.host, event));
     }
 
     fn planted(&self, plant: &'static str) -> bool {

@@ -27,6 +27,7 @@ impl Draws {
     }
 
     /// The ChaCha12 key of a stream.
+    #[inline]
     pub fn key(&self, stream: &str, a: u64, b: u64) -> [u8; 32] {
         let mut key = [0; 32];
         key[0..8].copy_from_slice(&self.seed.to_le_bytes());

@@ -1,4 +1,4 @@
-//! The engine: madsim's main future. It handles what is due, moves the run through its phases, lets the
+//! The engine: it has turns as tasks do. It handles what is due, moves the run through its phases, lets the
 //! plan act, and sleeps until the next event.
 //!
 //! Phases: boot, load (with the plan's faults), heal, recovery (load without faults), settle, blackout
@@ -10,11 +10,8 @@ mod acts;
 mod phases;
 
 use std::collections::BTreeSet;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll};
 
 use host::{Host, Members};
 
@@ -112,7 +109,7 @@ enum Stage {
 }
 
 pub(crate) struct Engine {
-    shared: Arc<Shared>,
+    shared: Shared,
     setup: Setup,
     stage: Stage,
     phase: &'static str,
@@ -129,7 +126,7 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    pub fn new(shared: Arc<Shared>, setup: Setup) -> Engine {
+    pub fn new(shared: Shared, setup: Setup) -> Engine {
         {
             let mut world = shared.world();
             for host in 0..world.nodes {
@@ -143,11 +140,11 @@ impl Engine {
             if let Some(at) = setup.look_at.filter(|at| *at < Time::MAX) {
                 world.schedule(at, Due::Look);
             }
-            // A phase event at the very start arms the engine once it has a waker.
             world.schedule(0, Due::Phase);
             if let Some(at) = setup.until {
                 world.schedule(at, Due::Phase);
             }
+            world.engine_listens();
         }
         let (armed, planned) = (0..setup.fork_from, setup.lines.len());
         Engine {
@@ -167,8 +164,8 @@ impl Engine {
     }
 
     fn handle(&mut self, at: Time, due: Due) {
-        let shared = self.shared.clone();
-        // Locked by each for itself, for the steps of the engine lock it too.
+        let shared = self.shared;
+        // Taken by each for itself, for the steps of the engine take it too.
         let world = || shared.world();
         match due {
             Due::Complete(ticket) => world().complete_due(ticket),
@@ -216,10 +213,13 @@ impl Engine {
     fn flush(&mut self) {
         let (facts, dead) = {
             let mut world = self.shared.world();
+            if world.outbox.is_empty() && world.graveyard.is_empty() {
+                return;
+            }
             (std::mem::take(&mut world.outbox), std::mem::take(&mut world.graveyard))
         };
         for (host, fact) in facts {
-            self.shared.emit(host, &fact);
+            self.shared.emit(&mut self.shared.world(), host, &fact);
         }
         for future in dead {
             // A node's Drop may panic; its boot is over anyway.
@@ -241,10 +241,10 @@ impl Engine {
             let me = if host < world.nodes { host as u64 + 1 } else { 0 };
             (boot, name, Members { me, ..world.members.clone() })
         };
-        self.shared.emit(host, &KernelEvent::Booted { boot });
-        let backend = SimBackend::new(self.shared.clone(), host, boot, name);
+        self.shared.emit(&mut self.shared.world(), host, &KernelEvent::Booted { boot });
+        let backend = SimBackend::new(self.shared, host, boot, name);
         let node = (self.setup.boot)(Host::new(Arc::new(backend)), members);
-        let shared = self.shared.clone();
+        let shared = self.shared;
         let root = async move {
             let error = node.await.err().map(|e| e.to_string());
             let mut world = shared.world();
@@ -257,12 +257,12 @@ impl Engine {
     fn spawn_root(&mut self, host: usize, root: host::arm::BoxFuture) -> u64 {
         let mut world = self.shared.world();
         let thread = world.thread(host, "main");
-        spawn(&self.shared, &mut world, host, thread, "main", root)
+        spawn(self.shared, &mut world, host, thread, "main", root)
     }
 
     /// Looks for runs that will never end by themselves.
     fn look_for_trouble(&mut self) {
-        let shared = self.shared.clone();
+        let shared = self.shared;
         let mut world = shared.world();
         let (now, polls) = (world.now(), world.polls);
         let mut trouble = None;
@@ -305,14 +305,11 @@ impl Engine {
             self.stage = Stage::Over;
         }
     }
-}
 
-impl Future for Engine {
-    type Output = Report;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Report> {
+    /// Handles all that is due. The report, if that ends the run.
+    pub fn turn(&mut self) -> Option<Report> {
         loop {
-            let due = self.shared.world().pop_due(cx.waker());
+            let due = self.shared.world().pop_due();
             let idle = due.is_none();
             if let Some((at, due)) = due {
                 self.handled += 1;
@@ -327,10 +324,10 @@ impl Future for Engine {
                 if self.setup.look_at == Some(Time::MAX) {
                     self.look();
                 }
-                return Poll::Ready(std::mem::take(&mut self.report));
+                return Some(std::mem::take(&mut self.report));
             }
             if idle && self.shared.world().outbox.is_empty() {
-                return Poll::Pending;
+                return None;
             }
         }
     }

@@ -1,8 +1,8 @@
 //! One seed: runs a cluster on madsim in virtual time, and knows no concrete node, nor what is done with many
 //! seeds. That is `kernel`'s, which stands on this crate.
 //!
-//! madsim gives the executor, the virtual clock and the interception of libc's clocks and random numbers.
-//! Its network, file system and sleep floor are replaced by one plugin of our own ([`world`]). Data flows
+//! madsim gives the generator of the schedule and the interception of libc's clocks, threads and random
+//! numbers. Network, file system and timers are our own ([`world`]), and so is the queue of tasks. Data flows
 //! one way: scenario and profile -> plan -> run -> history -> verdict.
 //!
 //! Read in this order: `scenario`, `plan`, `run`, `world`, `history`, `check`. The laws of hardware are in
@@ -25,6 +25,7 @@ pub mod digest;
 pub mod draw;
 mod engine;
 pub mod event;
+mod executor;
 pub mod fault;
 pub mod history;
 mod mask;
@@ -33,6 +34,7 @@ pub mod observe;
 pub mod outcome;
 pub mod plan;
 pub mod profile;
+mod ready;
 pub mod registry;
 pub mod run;
 pub mod scenario;

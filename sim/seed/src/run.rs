@@ -10,7 +10,7 @@ mod ledger;
 
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use host::unit;
 use host::unit::nanos;
@@ -22,6 +22,7 @@ use crate::branch::Branch;
 use crate::check::{Instants, Measure, Unit};
 use crate::draw::Draws;
 use crate::engine::{Engine, PlanLine, Report, Setup};
+use crate::executor;
 use crate::history::{History, Trace, Watch};
 use crate::observe::Audience;
 use crate::outcome::{Class, Outcome, SymptomSeen, Verdict};
@@ -32,7 +33,7 @@ use crate::shared::Plugin;
 use crate::task::{contain_panics, contained};
 use crate::world::World;
 
-/// What a poll costs madsim's clock on average, in nanoseconds (drawn from 50 to 100).
+/// What a poll costs the clock on average, in nanoseconds (drawn from 50 to 100).
 const POLL_NS: u64 = 75;
 
 /// The share of virtual time that so many polls took, in parts per million.
@@ -257,7 +258,7 @@ fn on_thread(
     let lines = setup.lines.len();
     let main = async {
         let before = canary();
-        let shared = madsim::plugin::simulator::<Plugin>().shared.clone();
+        let shared = *madsim::plugin::simulator::<Plugin>().shared;
         let mut world = build::build(scenario, options, draws, &setup);
         world.effects = vec![0; lines + 1];
         world.tolerance = scenario.atlas.clone();
@@ -272,18 +273,18 @@ fn on_thread(
             world.admit_observer(observer.clone());
         }
         shared.install(world, history);
-        let report = Engine::new(shared.clone(), setup).await;
+        let report = executor::run(shared, Engine::new(shared, setup));
         let after = canary();
         let (world, history) = shared.take();
         (world, history, report, (before, after))
     };
     // Through the handle: a runtime's own block_on would never come back from a yield.
-    let (world, history, report, canary) =
+    let (mut world, history, report, canary) =
         shell.handle().block_on(tokio_real::task::unconstrained(async { runtime.block_on(main) }));
-    for task in &world.tasks {
-        let future = task.cell.lock().unwrap_or_else(PoisonError::into_inner).take();
+    for task in &mut world.tasks {
+        let body = task.body.take();
         // The run is over for the node's Drop too, and it may panic as it likes.
-        let _ = contained(|| drop(future));
+        let _ = contained(|| drop(body));
     }
     let plan = ledger::with_strikes(plan, &world);
     judge(scenario, options, plan, (world, history, report), canary)

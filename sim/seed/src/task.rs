@@ -1,25 +1,23 @@
-//! The task wrapper: what stands between a node's future and madsim's executor.
+//! A task's turn.
 //!
 //! It asks the world whether the task may run (boot alive, not paused, thread free), counts the poll,
-//! contains a panic as the end of that node's boot, and drops the future when the boot ends. Crashing takes
-//! the future out of its cell from outside, so a paused host can be crashed, and nothing is dropped while the
-//! world is locked.
+//! contains a panic as the end of that node's boot, and drops the future when the boot ends. The world keeps
+//! the future between turns, so a paused host can be crashed; nothing is dropped while the world is lent.
 
-use std::cell::RefCell;
-use std::future::Future;
+use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
-use std::sync::{Arc, Once, PoisonError};
+use std::sync::Once;
 use std::task::{Context, Poll};
 
 use host::arm::BoxFuture;
 
+use crate::ready::{READY, Runner};
 use crate::shared::Shared;
-use crate::world::{Due, Gate, Tap, World};
+use crate::world::{Body, Due, Gate, Tap, World};
 
 thread_local! {
     static LAST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
-    static CONTAINED: RefCell<bool> = const { RefCell::new(false) };
+    static CONTAINED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Makes panics of contained tasks silent and remembered; all others print as before.
@@ -28,7 +26,7 @@ pub(crate) fn contain_panics() {
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
-            if CONTAINED.with(|c| *c.borrow()) {
+            if CONTAINED.get() {
                 let place = info.location().map_or(String::new(), |l| {
                     format!(" ({}:{}:{})", l.file(), l.line(), l.column())
                 });
@@ -43,92 +41,74 @@ pub(crate) fn contain_panics() {
 
 /// Runs something that may panic; the error is the panic's text and place.
 pub(crate) fn contained<T>(work: impl FnOnce() -> T) -> Result<T, String> {
-    CONTAINED.with(|c| *c.borrow_mut() = true);
+    CONTAINED.set(true);
     let result = catch_unwind(AssertUnwindSafe(work));
-    CONTAINED.with(|c| *c.borrow_mut() = false);
+    CONTAINED.set(false);
     result.map_err(|_| LAST_PANIC.with(|p| p.borrow_mut().take()).unwrap_or_default())
 }
 
 /// Starts a task of a host.
 pub(crate) fn spawn(
-    shared: &Arc<Shared>,
+    shared: Shared,
     world: &mut World,
     host: usize,
     thread: u32,
     what: &'static str,
     future: BoxFuture,
 ) -> u64 {
-    let (id, cell) = world.add_task(host, thread, what, future);
-    let boot = world.hosts[host].boot;
+    let runner = Runner::of(world.tasks.len() as u64);
     let tap = world.observed.is_some().then(|| Tap::new(host));
-    let wrapper = Wrapper { shared: shared.clone(), id, host, boot, cell, tap };
-    world.hosts[host].node.as_ref().expect("given to every host").spawn(wrapper);
-    id
+    READY.with_borrow_mut(|ready| ready.admit(runner));
+    world.add_task(host, thread, what, Body { future, waker: runner.waker(shared), tap })
 }
 
-struct Wrapper {
-    shared: Arc<Shared>,
-    id: u64,
-    host: usize,
-    boot: u32,
-    cell: Arc<std::sync::Mutex<Option<BoxFuture>>>,
-    tap: Option<Arc<Tap>>,
-}
-
-impl Future for Wrapper {
-    type Output = ();
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(mut world) = self.shared.world_if_any() else { return Poll::Ready(()) };
-        let gate = world.enter(self.id, cx.waker());
-        drop(world);
-        match gate {
-            Gate::Dead => {
-                let dead = self.cell.lock().unwrap_or_else(PoisonError::into_inner).take();
-                let _ = contained(|| drop(dead));
-                return Poll::Ready(());
-            }
-            Gate::Wait => return Poll::Pending,
-            Gate::Run | Gate::Panic => {}
+/// Gives a task its turn. Whether that was its last.
+pub(crate) fn turn(shared: Shared, id: u64) -> bool {
+    let mut world = shared.world();
+    let doomed = match world.enter(id) {
+        Gate::Dead => {
+            let dead = world.tasks[id as usize].body.take();
+            drop(world);
+            let _ = contained(|| drop(dead));
+            return true;
         }
-        let doomed = matches!(gate, Gate::Panic);
-        let mut slot = self.cell.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(future) = slot.as_mut() else { return Poll::Ready(()) };
-        let polled = contained(|| {
-            assert!(!doomed, "a fault made this task panic");
-            match &self.tap {
-                None => future.as_mut().poll(cx),
-                Some(tap) => tap.poll(future, cx.waker()),
-            }
-        });
-        let mut end = None;
-        let outcome = match polled {
-            Ok(Poll::Pending) => Poll::Pending,
-            Ok(Poll::Ready(())) => {
-                end = slot.take();
-                Poll::Ready(())
-            }
-            Err(text) => {
-                end = slot.take();
-                let mut world = self.shared.world();
-                let now = world.now();
-                let (host, boot) = (self.host, self.boot);
-                world.schedule(now, Due::Panicked { host, boot, text });
-                Poll::Ready(())
-            }
-        };
-        drop(slot);
-        // A panic in Drop must not take the process down either.
-        let dropped = contained(|| drop(end));
-        let mut world = self.shared.world();
-        world.current = None;
-        if let Err(text) = dropped {
-            let now = world.now();
-            world.schedule(now, Due::Panicked { host: self.host, boot: self.boot, text });
+        Gate::Wait => return false,
+        Gate::Run => false,
+        Gate::Panic => true,
+    };
+    let task = &mut world.tasks[id as usize];
+    let (host, mut body) = (task.host, task.body.take().expect("a task that lives has its future"));
+    let boot = world.hosts[host].boot;
+    world.current_waker = body.waker.data().addr();
+    drop(world);
+    let polled = contained(|| {
+        assert!(!doomed, "a fault made this task panic");
+        match &body.tap {
+            None => body.future.as_mut().poll(&mut Context::from_waker(&body.waker)),
+            Some(tap) => tap.poll(&mut body.future, &body.waker),
         }
-        if outcome.is_ready() && !world.tasks[self.id as usize].done {
-            world.finish_task(self.id);
+    });
+    let panicked = |text| {
+        let mut world = shared.world();
+        let now = world.now();
+        world.schedule(now, Due::Panicked { host, boot, text });
+    };
+    match polled {
+        Ok(Poll::Pending) => {
+            let mut world = shared.world();
+            (world.current, world.current_waker) = (None, 0);
+            world.tasks[id as usize].body = Some(body);
+            return false;
         }
-        outcome
+        Ok(Poll::Ready(())) => {}
+        Err(text) => panicked(text),
     }
+    // A panic in Drop must not take the process down either.
+    contained(|| drop(body)).unwrap_or_else(panicked);
+    let mut world = shared.world();
+    (world.current, world.current_waker) = (None, 0);
+    if !world.tasks[id as usize].done {
+        world.finish_task(id);
+    }
+    true
 }

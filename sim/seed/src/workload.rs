@@ -45,7 +45,7 @@ pub struct Client {
     pub members: Members,
     /// Operations that the plan leaves out.
     pub(crate) mask: Arc<Mask>,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Shared,
     /// Among the run's hosts.
     pub(crate) at: usize,
 }
@@ -77,7 +77,7 @@ impl Client {
     /// Completes with the next event, from now on, that has one of these words. A client that is on no
     /// node's side of a connection can wait so for what nodes and their machines record.
     pub fn event(&self, words: &'static [&'static str]) -> impl Future<Output = ()> + Send + use<> {
-        let shared = self.shared.clone();
+        let shared = self.shared;
         let place = shared.history().awaited.begin(words);
         std::future::poll_fn(move |cx| shared.history().awaited.poll(place, cx))
     }

@@ -14,7 +14,7 @@ impl Engine {
     /// A line of the plan acts. It is recorded for when it was due, so that its replay is due then too.
     pub(super) fn fire(&mut self, at: Time, line: usize, there: Option<usize>) {
         let Stage::Load { until } = self.stage else { return };
-        let shared = self.shared.clone();
+        let shared = self.shared;
         let mut world = shared.world();
         let history = shared.history();
         self.strikes(&world, line);

@@ -25,7 +25,7 @@ const SHUFFLES: u64 = 61;
 impl Engine {
     pub(super) fn enter(&mut self, stage: Stage, name: &'static str) {
         (self.stage, self.phase) = (stage, name);
-        self.shared.emit(0, &KernelEvent::Phase { name });
+        self.shared.emit(&mut self.shared.world(), 0, &KernelEvent::Phase { name });
     }
 
     /// Moves the run on, if it is time.
@@ -107,7 +107,7 @@ impl Engine {
     /// artifact, and the branch's own take their place.
     pub(super) fn fork(&mut self) {
         let Some(branch) = self.setup.fork else { return };
-        let shared = self.shared.clone();
+        let shared = self.shared;
         let mut world = shared.world();
         let mut history = shared.history();
         world.draws = world.draws.branch(branch.number);
@@ -142,7 +142,7 @@ impl Engine {
         for number in 0..self.setup.loads.len() {
             let host = nodes + number;
             let name = self.shared.world().hosts[host].name.clone();
-            let backend = SimBackend::new(self.shared.clone(), host, 1, name);
+            let backend = SimBackend::new(self.shared, host, 1, name);
             let (load, first) = self.setup.loads[number].clone();
             let client = Client {
                 host: Host::new(Arc::new(backend)),
@@ -150,11 +150,11 @@ impl Engine {
                 index: number as u64 - first,
                 members: members.clone(),
                 mask: self.setup.mask.clone(),
-                shared: self.shared.clone(),
+                shared: self.shared,
                 at: host,
             };
             let work = act(load, client);
-            let shared = self.shared.clone();
+            let shared = self.shared;
             let root = async move {
                 work.await;
                 let mut world = shared.world();

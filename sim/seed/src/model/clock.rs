@@ -136,6 +136,10 @@ impl HostClock {
     fn read(&self, now: Time) -> (u64, u64) {
         let past = if self.stopped { 0 } else { u128::from(now.saturating_sub(self.since)) };
         let parts = past * self.rate() + u128::from(self.fraction);
+        // For the first five hours 64 bits do, which need no division.
+        if let Ok(parts) = u64::try_from(parts) {
+            return (self.mono.saturating_add(parts / MILLION), parts % MILLION);
+        }
         let ns = u64::try_from(parts / u128::from(MILLION)).unwrap_or(u64::MAX);
         (self.mono.saturating_add(ns), (parts % u128::from(MILLION)) as u64)
     }

@@ -5,8 +5,6 @@
 
 use host::unit::nanos;
 use host::{Addr, Member, Members, unit};
-use madsim::runtime::{Handle, NodeHandle};
-use madsim::time::TimeHandle;
 
 use super::Options;
 use crate::draw::Draws;
@@ -25,11 +23,9 @@ use crate::world::{Device, Host as Machine, Links, Strain, World};
 const WALL_BASE_NS: u64 = 1_767_225_600_000_000_000;
 
 pub(super) fn build(scenario: &Scenario, options: &Options, draws: Draws, setup: &Setup) -> World {
-    let time = TimeHandle::current();
-    let handle = Handle::current();
     let nodes = scenario.cluster.hosts as usize;
     let hosts = nodes + setup.loads.len();
-    let mut world = World::new(time, draws, setup.profile.clone(), nodes);
+    let mut world = World::new(draws, setup.profile.clone(), nodes);
     let hw = setup.profile.hardware.clone();
     let law = LinkLaw {
         latency: hw.link_latency.clone(),
@@ -52,19 +48,18 @@ pub(super) fn build(scenario: &Scenario, options: &Options, draws: Draws, setup:
             world.devices.push(Device::idle(hw.disk_lanes));
         }
         let device = if shared_device && is_node { 0 } else { world.devices.len() - 1 };
-        let node = handle.create_node().name(&name).build();
         world.names.insert(name.clone(), number);
         let clock = clock(&draws, &hw, world.identity(number), world.wall_base);
-        let place = (name, node, device);
+        let place = (name, device);
         world.hosts.push(machine(place, is_node, &hw, clock, &world.disk_law));
     }
     world.members = members(nodes);
     world
 }
 
-/// A host: its name, its node of the executor and its device; a client's runs from the start.
+/// A host: its name and its device; a client's runs from the start.
 fn machine(
-    (name, node, device): (String, NodeHandle, usize),
+    (name, device): (String, usize),
     is_node: bool,
     hw: &Hardware,
     clock: HostClock,
@@ -81,7 +76,6 @@ fn machine(
         cache: Cache::new(law),
         heap: Heap::new(if is_node { hw.memory() } else { MemoryLaw::FREE }),
         device,
-        node: Some(node),
         name,
         ..Machine::default()
     }

@@ -73,7 +73,7 @@ impl Way for SimWay {
     }
 
     fn cut(&self, cut: bool) {
-        let shared = madsim::plugin::simulator::<Plugin>().shared.clone();
+        let shared = *madsim::plugin::simulator::<Plugin>().shared;
         let link = &mut shared.world().links.links[1];
         if cut { link.cut() } else { link.heal() }
     }

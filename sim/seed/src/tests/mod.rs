@@ -132,7 +132,7 @@ fn waits(duration: &str, hosts: u64) -> String {
 
 /// Does something to the world from within a node.
 fn act<T>(act: impl FnOnce(&mut World) -> T) -> T {
-    let shared = madsim::plugin::simulator::<Plugin>().shared.clone();
+    let shared = *madsim::plugin::simulator::<Plugin>().shared;
     let mut world = shared.world();
     let done = act(&mut world);
     let now = world.now();

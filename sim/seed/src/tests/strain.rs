@@ -137,7 +137,7 @@ fn settings(acts: Vec<Act>, order: Vec<usize>) -> Vec<Setting> {
     told(("500ms", 2, 1, ""), move |host: Host, told| {
         let (acts, order) = (acts.clone(), order.clone());
         async move {
-            let shared = madsim::plugin::simulator::<Plugin>().shared.clone();
+            let shared = *madsim::plugin::simulator::<Plugin>().shared;
             if host.name() == "n1" {
                 let mut open: Vec<usize> = Vec::new();
                 let tell = || told.lock().unwrap().push(setting(&mut shared.world()));

@@ -1,8 +1,7 @@
 //! The world: all hosts, links, devices and the events that are still to come, in one place.
 //!
-//! One madsim plugin owns net, disk and cpu, because madsim walks its simulators in HashMap order. Events
-//! wait in one map ordered by (time, order of scheduling); the engine handles what is due and sleeps
-//! until the next. A host's requests are slots that a ticket names. Everything a host had in flight ends
+//! Events wait in the `agenda`; the engine handles what is due and sleeps until the next.
+//! A host's requests are slots that a ticket names. Everything a host had in flight ends
 //! with its boot, in one sweep over those slots: that is the whole of "old handles do nothing".
 //!
 //! The laws of each resource are in `model`; the files beside this one apply them: `net`, `storage`,
@@ -10,6 +9,7 @@
 //! (its loss), `memory` (its collector), `strain` (what faults put on links, devices, disks, cores and
 //! clocks).
 
+mod agenda;
 mod closing;
 mod contents;
 mod cores;
@@ -33,12 +33,9 @@ mod volumes;
 mod waking;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::task::Waker;
 
-use host::arm::{BoxFuture, Done, Remains, Ticket};
+use host::arm::{Remains, Ticket};
 use host::{Facts, Members};
-use madsim::runtime::NodeHandle;
-use madsim::time::TimeHandle;
 
 use crate::Time;
 use crate::digest::Digest;
@@ -53,6 +50,7 @@ use crate::model::share::Share;
 use crate::model::tolerance::{Budget, Tolerance};
 use crate::profile::Profile;
 
+use agenda::Agenda;
 use contents::Contents;
 pub(crate) use memory::Collecting;
 pub use moments::{EACH, Trigger};
@@ -60,7 +58,7 @@ pub(crate) use moments::{Moment, Moments};
 pub(crate) use net::{Item, Links, NetState, Port};
 pub(crate) use observed::{Observed, Request, Tap};
 pub(crate) use power::Tearing;
-pub(crate) use process::{Gate, HostThread, TaskState};
+pub(crate) use process::{Body, Gate, HostThread, TaskState};
 pub(crate) use sight::Said;
 pub use sight::{HostSight, Sight};
 use slots::Slot;
@@ -129,10 +127,12 @@ pub(crate) enum Due {
 impl Due {
     /// Whether this comes from the run's own bookkeeping rather than from what the hosts do.
     fn is_bookkeeping(&self) -> bool {
-        let of_plan =
-            matches!(self, Due::Fire { .. } | Due::FaultAgain { .. } | Due::FaultEnd { .. });
         let of_run = matches!(self, Due::Phase | Due::Fork | Due::Look);
-        of_plan || of_run || matches!(self, Due::Writeback(_))
+        self.is_of_plan() || of_run || matches!(self, Due::Writeback(_))
+    }
+
+    fn is_of_plan(&self) -> bool {
+        matches!(self, Due::Fire { .. } | Due::FaultAgain { .. } | Due::FaultEnd { .. })
     }
 }
 
@@ -186,8 +186,8 @@ pub(crate) struct Host {
     pub warm: BTreeSet<u64>,
     pub device: usize,
     pub weather: Weather,
-    pub node: Option<NodeHandle>,
-    pub tasks: Vec<u64>,
+    /// Those that have not ended.
+    pub tasks: BTreeSet<u64>,
 }
 
 impl Host {
@@ -225,7 +225,6 @@ const CLIENTS_FROM: u64 = 1 << 20;
 /// Everything that happens in a run happens here.
 #[derive(Default)]
 pub struct World {
-    time: Option<TimeHandle>,
     now: Time,
     pub(crate) draws: Draws,
     pub(crate) profile: Profile,
@@ -242,11 +241,13 @@ pub struct World {
     pub(crate) tasks: Vec<TaskState>,
     /// The task that is being polled, for operations that belong to it.
     pub(crate) current: Option<u64>,
+    /// Where the data of its waker lie, to know that waker by; 0 between turns.
+    pub(crate) current_waker: usize,
     pub(crate) digest: Digest,
     /// Kernel facts that wait for the engine to record them.
     pub(crate) outbox: Vec<(usize, KernelEvent)>,
-    /// Futures of ended boots; dropped when nothing is locked.
-    pub(crate) graveyard: Vec<BoxFuture>,
+    /// Futures of ended boots; dropped when the world is not lent.
+    pub(crate) graveyard: Vec<Body>,
     /// By line of the plan, and one more.
     pub(crate) effects: Vec<u64>,
     /// Lines that strike at each occurrence of their event.
@@ -289,21 +290,13 @@ pub struct World {
     /// Who looks on.
     pub(crate) observed: Option<Box<Observed>>,
     next_job: u64,
-    /// Outcomes of slots whose completion is scheduled.
-    later: BTreeMap<Ticket, Done>,
     slots: Vec<Slot>,
     free_slots: Vec<usize>,
-    /// What is to come, by time. The plan acts last, on what the instant came to; else the order of
-    /// scheduling decides.
-    coming: BTreeMap<(Time, bool, u64), Due>,
-    foreground: usize,
-    order: u64,
-    engine: Option<Waker>,
-    engine_armed: Time,
+    agenda: Agenda,
 }
 
 impl World {
-    pub(crate) fn new(time: TimeHandle, draws: Draws, profile: Profile, nodes: usize) -> World {
+    pub(crate) fn new(draws: Draws, profile: Profile, nodes: usize) -> World {
         let hw = &profile.hardware;
         let disk_law = DiskLaw {
             write_bandwidth: hw.disk_write_bandwidth,
@@ -316,14 +309,12 @@ impl World {
             writeback_after_ns: host::unit::nanos(hw.writeback_after),
         };
         World {
-            time: Some(time),
             draws,
             profile,
             disk_law,
             nodes,
             polls_max: u64::MAX,
             bytes_max: u64::MAX,
-            engine_armed: Time::MAX,
             ..World::default()
         }
     }
@@ -338,18 +329,9 @@ impl World {
     }
 
     /// Virtual time in nanoseconds since the start of the run.
+    #[inline]
     pub fn now(&self) -> Time {
         self.now
-    }
-
-    fn time(&self) -> &TimeHandle {
-        self.time.as_ref().expect("given when the world began")
-    }
-
-    /// Reads madsim's clock, which stands still while a task is polled: once for each poll is enough.
-    pub(crate) fn read_clock(&mut self) {
-        let elapsed = self.time().elapsed();
-        self.now = elapsed.as_secs() * 1_000_000_000 + u64::from(elapsed.subsec_nanos());
     }
 
     /// Bytes that the run holds: file contents, frames under way or waiting, the trace.
@@ -370,67 +352,5 @@ impl World {
             let host = task.map_or("kernel", |task| self.hosts[task.host].name.as_str());
             self.digest.tell(now, host, format!("{what} {a} {b}"));
         }
-    }
-
-    /// Puts something into the future.
-    pub(crate) fn schedule(&mut self, at: Time, due: Due) {
-        self.order += 1;
-        self.foreground += usize::from(!due.is_bookkeeping());
-        self.coming.insert((at, matches!(due, Due::Fire { .. }), self.order), due);
-        if at < self.engine_armed {
-            self.arm_engine(at);
-        }
-    }
-
-    /// Makes the engine wake at `at`. A timer of madsim has no cancellation; a stale one only wakes it early.
-    fn arm_engine(&mut self, at: Time) {
-        let Some(waker) = self.engine.clone() else { return };
-        self.engine_armed = at;
-        let deadline =
-            self.time().now_instant() - self.time().elapsed() + std::time::Duration::from_nanos(at);
-        let mut sleep = std::pin::pin!(self.time().sleep_until(deadline));
-        sleep.as_mut().reset(deadline);
-        let mut cx = std::task::Context::from_waker(&waker);
-        if std::future::Future::poll(sleep, &mut cx).is_ready() {
-            waker.wake();
-        }
-    }
-
-    /// The next thing that is due by now, and for when it was scheduled.
-    pub(crate) fn pop_due(&mut self, waker: &Waker) -> Option<(Time, Due)> {
-        if !self.engine.as_ref().is_some_and(|w| w.will_wake(waker)) {
-            self.engine = Some(waker.clone());
-        }
-        self.read_clock();
-        let now = self.now();
-        if let Some(next) = self.coming.first_entry().filter(|next| next.key().0 <= now) {
-            let ((at, ..), due) = next.remove_entry();
-            self.foreground -= usize::from(!due.is_bookkeeping());
-            return Some((at, due));
-        }
-        self.engine_armed = Time::MAX;
-        if let Some(at) = self.coming.first_key_value().map(|(key, _)| key.0) {
-            self.arm_engine(at);
-        }
-        None
-    }
-
-    /// Forgets what the plan still has to do.
-    pub(crate) fn drop_plan(&mut self) {
-        let of_plan = |due: &Due| {
-            matches!(due, Due::Fire { .. } | Due::FaultAgain { .. } | Due::FaultEnd { .. })
-        };
-        self.coming.retain(|_, due| !of_plan(due));
-        self.moments.clear();
-    }
-
-    /// Forgets what the plan has not begun.
-    pub(crate) fn drop_fires(&mut self) {
-        self.coming.retain(|_, due| !matches!(due, Due::Fire { .. }));
-    }
-
-    /// Whether nothing is to come but the run's own bookkeeping.
-    pub(crate) fn nothing_to_come(&self) -> bool {
-        self.foreground == 0
     }
 }

@@ -6,16 +6,17 @@
 //! host's cores in quanta; `Thread::block` holds it without a core, for as long as what it waits for takes.
 //! A crash ends the process and keeps the page cache; what a power loss keeps, `power` says.
 
+use std::sync::Arc;
 use std::task::Waker;
 
 use host::Work;
 use host::arm::{BoxFuture, Done, Ticket};
-use std::sync::{Arc, Mutex};
 
 use super::waking::Sleep;
-use super::{Due, Waits, World};
+use super::{Due, Tap, Waits, World};
 use crate::Time;
 use crate::event::KernelEvent;
+use crate::ready::Runner;
 
 /// A task that is polled more often than this within a virtual second wakes itself.
 const LIVELOCK_POLLS: u64 = 1_000_000;
@@ -30,8 +31,12 @@ pub(crate) struct HostThread {
     pub sleep: Sleep,
 }
 
-/// A task's future, which its wrapper and a crash compete for.
-pub(crate) type TaskCell = Arc<Mutex<Option<BoxFuture>>>;
+/// What a task takes into its turn.
+pub(crate) struct Body {
+    pub future: BoxFuture,
+    pub waker: Waker,
+    pub tap: Option<Arc<Tap>>,
+}
 
 /// A task.
 #[derive(Default)]
@@ -39,8 +44,8 @@ pub(crate) struct TaskState {
     pub host: usize,
     pub thread: u32,
     pub what: &'static str,
-    pub cell: TaskCell,
-    pub waker: Option<Waker>,
+    /// Not there during its turn, nor after its end.
+    pub body: Option<Body>,
     pub gated: bool,
     /// The machine has woken it, and not another task.
     pub answered: bool,
@@ -50,16 +55,6 @@ pub(crate) struct TaskState {
     pub doomed: Option<usize>,
     window: Time,
     polls: u64,
-}
-
-impl TaskState {
-    /// It was kept from running, and may run again.
-    fn ungate(&mut self) {
-        self.gated = false;
-        if let Some(waker) = &self.waker {
-            waker.wake_by_ref();
-        }
-    }
 }
 
 /// Whether a task may be polled now.
@@ -82,38 +77,33 @@ impl World {
         threads.len() as u32 - 1
     }
 
-    /// Registers a task; the caller hands its wrapper to the executor.
+    /// Registers a task.
     pub(crate) fn add_task(
         &mut self,
         host: usize,
         thread: u32,
         what: &'static str,
-        future: BoxFuture,
-    ) -> (u64, TaskCell) {
-        let cell: TaskCell = Arc::new(Mutex::new(Some(future)));
+        body: Body,
+    ) -> u64 {
         let id = self.tasks.len() as u64;
-        self.tasks.push(TaskState {
-            host,
-            thread,
-            what,
-            cell: cell.clone(),
-            ..TaskState::default()
-        });
-        self.hosts[host].tasks.push(id);
+        self.tasks.push(TaskState { host, thread, what, body: Some(body), ..TaskState::default() });
+        self.hosts[host].tasks.insert(id);
         self.hosts[host].spawned += 1;
-        (id, cell)
+        id
+    }
+
+    /// A task was kept from running, and may run again.
+    fn ungate(&mut self, id: u64) {
+        self.tasks[id as usize].gated = false;
+        Runner::of(id).wake();
     }
 
     /// Asks whether a task may be polled, and counts the poll if so.
-    pub(crate) fn enter(&mut self, id: u64, waker: &Waker) -> Gate {
-        self.read_clock();
+    pub(crate) fn enter(&mut self, id: u64) -> Gate {
         let now = self.now();
         let task = &mut self.tasks[id as usize];
         if task.done {
             return Gate::Dead;
-        }
-        if !task.waker.as_ref().is_some_and(|w| w.will_wake(waker)) {
-            task.waker = Some(waker.clone());
         }
         let host = &mut self.hosts[task.host];
         let still = host.stands_still();
@@ -170,7 +160,7 @@ impl World {
         for ticket in std::mem::take(&mut task.joiners) {
             self.complete(ticket, Ok(Done::Unit));
         }
-        self.hosts[host].tasks.retain(|t| *t != id);
+        self.hosts[host].tasks.remove(&id);
         self.release(host, thread, id, u32::MAX);
     }
 
@@ -179,15 +169,10 @@ impl World {
         if self.tasks[id as usize].done {
             return;
         }
-        let cell = self.tasks[id as usize].cell.clone();
         // A task that cancels itself is being polled; its future is dropped after that poll.
-        if let Ok(mut future) = cell.try_lock() {
-            self.graveyard.extend(future.take());
-        }
+        self.graveyard.extend(self.tasks[id as usize].body.take());
         self.finish_task(id);
-        if let Some(waker) = self.tasks[id as usize].waker.clone() {
-            waker.wake();
-        }
+        Runner::of(id).wake();
     }
 
     pub(crate) fn submit_join(&mut self, host: usize, task: u64) -> Ticket {
@@ -251,7 +236,7 @@ impl World {
 
     pub(super) fn wake_gated(&mut self, host: usize, thread: u32) {
         for id in std::mem::take(&mut self.hosts[host].threads[thread as usize].gated) {
-            self.tasks[id as usize].ungate();
+            self.ungate(id);
         }
     }
 
@@ -303,17 +288,12 @@ impl World {
             self.resume(host);
         }
         let ids = std::mem::take(&mut self.hosts[host].tasks);
-        let mut joiners = Vec::new();
         for id in &ids {
             let task = &mut self.tasks[*id as usize];
             task.done = true;
-            joiners.append(&mut task.joiners);
-            if let Ok(mut future) = task.cell.try_lock() {
-                self.graveyard.extend(future.take());
-            }
-            if let Some(waker) = task.waker.take() {
-                waker.wake();
-            }
+            task.joiners.clear();
+            self.graveyard.extend(task.body.take());
+            Runner::of(*id).wake();
         }
         self.free_slots_of(host);
         self.drop_requests_of(host);
@@ -382,7 +362,7 @@ impl World {
         let Some((holder, _)) = slot.held else { return };
         slot.gated.retain(|id| *id != holder);
         if self.tasks[holder as usize].gated {
-            self.tasks[holder as usize].ungate();
+            self.ungate(holder);
         }
     }
 

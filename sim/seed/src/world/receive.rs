@@ -27,8 +27,8 @@ impl World {
             Facts::new(b).num(now).num(end as u64).num(bytes);
             if let Item::Frame(class, frame, _) = &item {
                 b.extend_from_slice(class.0.as_bytes());
-                let head = frame.parts().next();
-                b.extend(head.iter().flat_map(|h| h.iter().take(HEAD_BYTES)));
+                let head = frame.part(0).map_or(&[][..], |head| head);
+                b.extend_from_slice(&head[..head.len().min(HEAD_BYTES)]);
             }
         });
         self.show_step(&item, Step::Arrived);

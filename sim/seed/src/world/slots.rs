@@ -12,6 +12,8 @@ use host::arm::{Done, Ticket};
 
 use super::observed::by_timer;
 use super::{Due, World};
+use crate::Time;
+use crate::ready::Runner;
 
 /// What a slot waits for; named in the verdict `deadlock`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,12 +40,20 @@ pub(super) enum SlotState {
     Done(io::Result<Done>),
 }
 
+/// Who waits for a slot. Nearly always it is the task that polled, and its waker need not be cloned.
+enum Waiter {
+    Task(u64),
+    Other(Waker),
+}
+
 #[derive(Default)]
 pub(super) struct Slot {
     pub(super) generation: u32,
     pub(super) host: usize,
     pub(super) task: u64,
-    pub(super) waker: Option<Waker>,
+    waiter: Option<Waiter>,
+    /// Its outcome, while its completion is scheduled.
+    later: Option<Done>,
     pub(super) state: SlotState,
     /// The thread that this slot holds until it is polled to its end or forgotten.
     pub(super) holds: Option<u32>,
@@ -119,12 +129,15 @@ impl World {
         let Some(slot) = self.slot_of(ticket) else { return };
         if matches!(slot.state, SlotState::Waiting(_)) {
             slot.state = SlotState::Done(outcome);
-            if let Some(waker) = slot.waker.take() {
+            if let Some(waiter) = slot.waiter.take() {
                 let task = slot.task as usize;
                 if let Some(task) = self.tasks.get_mut(task) {
                     task.answered = true;
                 }
-                waker.wake();
+                match waiter {
+                    Waiter::Task(id) => Runner::of(id).wake(),
+                    Waiter::Other(waker) => waker.wake(),
+                }
             }
         }
     }
@@ -166,12 +179,19 @@ impl World {
         self.timer_waits(host, until)
     }
 
+    /// A slot completes later with something other than `Done::Unit`.
+    pub(super) fn complete_after(&mut self, ticket: Ticket, at: Time, done: Done) {
+        self.slot_of(ticket).expect("fresh").later = Some(done);
+        self.schedule(at, Due::Complete(ticket));
+    }
+
     /// A scheduled completion is due.
     pub(crate) fn complete_due(&mut self, ticket: Ticket) {
+        let Some(slot) = self.slot_of(ticket) else { return };
+        let outcome = slot.later.take().unwrap_or(Done::Unit);
         if self.is_early(ticket) {
             return;
         }
-        let outcome = self.later.remove(&ticket).unwrap_or(Done::Unit);
         if self.observed.is_some()
             && let Some(slot) = self.slot_of(ticket)
             && matches!(slot.state, SlotState::Waiting(Waits::Sleep(_)))
@@ -188,22 +208,21 @@ impl World {
         ticket
     }
 
+    #[inline]
     pub(crate) fn poll_slot(&mut self, ticket: Ticket, waker: &Waker) -> Poll<io::Result<Done>> {
+        let polls = self.current.filter(|_| waker.data().addr() == self.current_waker);
         let Some(slot) = self.slot_of(ticket) else { return Poll::Pending };
-        match std::mem::replace(&mut slot.state, SlotState::Free) {
-            SlotState::Done(outcome) => {
-                self.free_slot(ticket);
-                Poll::Ready(outcome)
-            }
-            waiting => {
-                slot.state = waiting;
-                match &mut slot.waker {
-                    Some(known) if known.will_wake(waker) => {}
-                    known => *known = Some(waker.clone()),
-                }
-                Poll::Pending
-            }
+        if let SlotState::Done(outcome) = &mut slot.state {
+            let outcome = std::mem::replace(outcome, Ok(Done::Unit));
+            self.free_slot(ticket);
+            return Poll::Ready(outcome);
         }
+        match (polls, &mut slot.waiter) {
+            (Some(task), waiter) => *waiter = Some(Waiter::Task(task)),
+            (None, Some(Waiter::Other(known))) => known.clone_from(waker),
+            (None, waiter) => *waiter = Some(Waiter::Other(waker.clone())),
+        }
+        Poll::Pending
     }
 
     /// Frees the slot; returns what it was waiting for, so that the waiting can be undone.
@@ -211,7 +230,7 @@ impl World {
         let index = (ticket & 0xffff_ffff) as usize;
         let slot = self.slot_of(ticket)?;
         slot.generation = slot.generation.wrapping_add(1);
-        slot.waker = None;
+        (slot.waiter, slot.later) = (None, None);
         let state = std::mem::replace(&mut slot.state, SlotState::Free);
         let (host, task, holds) = (slot.host, slot.task, slot.holds.take());
         self.free_slots.push(index);
@@ -234,7 +253,7 @@ impl World {
             let slot = &mut self.slots[index];
             if slot.host == host && !matches!(slot.state, SlotState::Free) {
                 slot.generation = slot.generation.wrapping_add(1);
-                slot.waker = None;
+                (slot.waiter, slot.later) = (None, None);
                 slot.holds = None;
                 slot.state = SlotState::Free;
                 self.free_slots.push(index);

@@ -138,12 +138,6 @@ impl World {
         ticket
     }
 
-    /// A slot completes later with something other than `Done::Unit`: the outcome waits in the slot's stead.
-    fn complete_after(&mut self, ticket: Ticket, at: Time, done: Done) {
-        self.later.insert(ticket, done);
-        self.schedule(at, Due::Complete(ticket));
-    }
-
     pub(crate) fn read_at(&mut self, host: usize, handle: u64, offset: u64, len: u64) -> Ticket {
         let file = match self.file(host, handle) {
             Ok(file) => file,
