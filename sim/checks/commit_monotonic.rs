@@ -70,7 +70,7 @@ impl CommitMonotonic {
 }
 
 impl Check for CommitMonotonic {
-    hears!(RAFT);
+    hears!(RAFT; no Appended, AppendAcked, Applied);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         let commit =

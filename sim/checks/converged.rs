@@ -84,7 +84,7 @@ impl Converged {
 }
 
 impl Check for Converged {
-    hears!(KERNEL, RAFT);
+    hears!(KERNEL, RAFT; no Appended, AppendAcked);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if death(fact).is_some() {

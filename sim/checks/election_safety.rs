@@ -34,7 +34,7 @@ impl ElectionSafety {
 }
 
 impl Check for ElectionSafety {
-    hears!(RAFT);
+    hears!(RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         match fact.get() {

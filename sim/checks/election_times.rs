@@ -108,7 +108,7 @@ impl ElectionTimes {
 }
 
 impl Check for ElectionTimes {
-    hears!(KERNEL, RAFT);
+    hears!(KERNEL, RAFT; no Appended, AppendAcked, Applied);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         let (host, at) = (fact.host, fact.at);

@@ -305,7 +305,7 @@ impl Elections {
 }
 
 impl Check for Elections {
-    hears!(KERNEL, RAFT);
+    hears!(KERNEL, RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         self.excuse.note(fact);

@@ -68,7 +68,7 @@ impl FsyncBeforeAck {
 }
 
 impl Check for FsyncBeforeAck {
-    hears!(RAFT);
+    hears!(RAFT; no Appended, Committed, Applied);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         match fact.get() {

@@ -66,7 +66,7 @@ impl GridHealth {
 }
 
 impl Check for GridHealth {
-    hears!(GRID, RAFT);
+    hears!(GRID, RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {

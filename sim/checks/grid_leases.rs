@@ -71,7 +71,7 @@ impl GridLeases {
 }
 
 impl Check for GridLeases {
-    hears!(GRID, RAFT);
+    hears!(GRID, RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         self.note(fact.event);

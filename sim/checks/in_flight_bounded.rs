@@ -46,7 +46,7 @@ impl InFlightBounded {
 }
 
 impl Check for InFlightBounded {
-    hears!(RAFT);
+    hears!(RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         self.judge(fact)

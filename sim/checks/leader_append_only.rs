@@ -67,7 +67,7 @@ impl LeaderAppendOnly {
 }
 
 impl Check for LeaderAppendOnly {
-    hears!(KERNEL, RAFT);
+    hears!(KERNEL, RAFT; no AppendAcked, Committed, Applied);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {

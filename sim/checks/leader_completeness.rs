@@ -109,7 +109,7 @@ impl LeaderCompleteness {
 }
 
 impl Check for LeaderCompleteness {
-    hears!(RAFT);
+    hears!(RAFT; no Appended, AppendAcked, Applied);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         match fact.get() {

@@ -86,7 +86,7 @@ impl LeaderWithin {
 }
 
 impl Check for LeaderWithin {
-    hears!(KERNEL, RAFT);
+    hears!(KERNEL, RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         if enters(fact, "heal") {

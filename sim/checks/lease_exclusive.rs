@@ -174,7 +174,7 @@ struct LeaseExclusive {
 }
 
 impl Check for LeaseExclusive {
-    hears!(KERNEL, RAFT, GRID);
+    hears!(KERNEL, RAFT, GRID; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         let group = self.leases.note(fact);

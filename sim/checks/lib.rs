@@ -17,8 +17,20 @@ use programs::ProgramEvent;
 use raft_driver::event::RaftEvent;
 use store::event::StoreEvent;
 
-/// Of which types the facts are that a check hears of.
+/// Of which types the facts are that a check hears of, and for which of Raft's it has no use: `entries` are
+/// the four that come with every entry of a log.
 macro_rules! hears {
+    ($($of:ident),*; no entries) => {
+        hears!($($of),*; no Appended, AppendAcked, Committed, Applied);
+    };
+    ($($of:ident),*; no $($name:ident),+) => {
+        hears!($($of),*);
+
+        fn ignores(&self, event: &dyn host::Event) -> bool {
+            let event = (event as &dyn std::any::Any).downcast_ref();
+            matches!(event, Some($(raft_driver::event::RaftEvent::$name { .. })|+))
+        }
+    };
     ($($of:ident),*) => {
         fn hears(&self) -> kernel::check::Hears {
             kernel::check::Hears::Only(const { &[$(crate::$of),*] })
@@ -187,7 +199,7 @@ fn none(argument: Option<&str>) -> Result<(), String> {
 }
 
 /// Counts the facts that it looks for. What follows the blackout does not count: no fault and no load is
-/// behind it.
+/// behind it. Nor does what Raft says of every entry.
 struct Seen<S> {
     hears: &'static [TypeId],
     sees: S,
@@ -215,6 +227,15 @@ impl<S: FnMut(&Fact<'_>) -> bool> Seen<S> {
 impl<S: FnMut(&Fact<'_>) -> bool + Send> Check for Seen<S> {
     fn hears(&self) -> Hears {
         Hears::Only(self.hears)
+    }
+
+    fn ignores(&self, event: &dyn Event) -> bool {
+        use RaftEvent::{AppendAcked, Appended, Applied, Committed};
+        let event = (event as &dyn std::any::Any).downcast_ref();
+        matches!(
+            event,
+            Some(Appended { .. } | AppendAcked { .. } | Committed { .. } | Applied { .. })
+        )
     }
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {

@@ -106,7 +106,7 @@ impl LogMatching {
 }
 
 impl Check for LogMatching {
-    hears!(RAFT);
+    hears!(RAFT; no AppendAcked, Applied);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         let (group, index, term, chain) = match fact.get() {

@@ -53,7 +53,7 @@ impl OneVotePerTerm {
 }
 
 impl Check for OneVotePerTerm {
-    hears!(KERNEL, RAFT);
+    hears!(KERNEL, RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(RaftEvent::VoteGranted { group, term, to }) = fact.get() {

@@ -98,7 +98,7 @@ impl RecoverableOrRefuse {
 }
 
 impl Check for RecoverableOrRefuse {
-    hears!(RAFT);
+    hears!(RAFT; no Committed, Applied);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };

@@ -35,7 +35,7 @@ impl Refusals {
 }
 
 impl Check for Refusals {
-    hears!(RAFT);
+    hears!(RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {

@@ -55,7 +55,7 @@ impl Snapshots {
 }
 
 impl Check for Snapshots {
-    hears!(RAFT);
+    hears!(RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {

@@ -77,7 +77,7 @@ impl StateMachineSafety {
 }
 
 impl Check for StateMachineSafety {
-    hears!(RAFT);
+    hears!(RAFT; no Appended, AppendAcked, Committed);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         let host = fact.host;

@@ -99,7 +99,7 @@ impl Tables {
 }
 
 impl Check for Tables {
-    hears!(RAFT, STORE);
+    hears!(RAFT, STORE; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         match fact.get() {

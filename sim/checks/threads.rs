@@ -29,7 +29,7 @@ impl Threads {
 }
 
 impl Check for Threads {
-    hears!(RAFT);
+    hears!(RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(RaftEvent::ThreadLate { late_ns, .. }) = fact.get() {

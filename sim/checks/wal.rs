@@ -58,7 +58,7 @@ impl Wal {
 }
 
 impl Check for Wal {
-    hears!(KERNEL, RAFT);
+    hears!(KERNEL, RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         match fact.get() {

@@ -47,7 +47,7 @@ impl WalBounded {
 }
 
 impl Check for WalBounded {
-    hears!(RAFT);
+    hears!(RAFT; no entries);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         match fact.get() {

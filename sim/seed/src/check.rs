@@ -303,6 +303,12 @@ pub trait Check: Send {
         Hears::Everything
     }
 
+    /// Whether, of a type that it hears, it has no use for any event with the word of this one. Asked once
+    /// for each word; worth saying of those that come with every entry of a log.
+    fn ignores(&self, _event: &dyn Event) -> bool {
+        false
+    }
+
     /// Takes notice of a fact. An `Err` is a violation.
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding>;
 

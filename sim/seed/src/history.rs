@@ -19,6 +19,8 @@ use crate::world::{Said, World};
 
 /// Trace lines kept at most: the last ones, and those before them that belong to a story.
 const LINES_MAX: usize = 200_000;
+/// So many words of events stay where they are in the search for who hears of them.
+const FREQUENT: usize = 4;
 /// Bytes of a trace line besides its text.
 const LINE_BYTES: u64 = 128;
 
@@ -102,12 +104,19 @@ impl Awaited {
     }
 }
 
+/// The watches that hear of the events of one type and word, in their order.
+struct Hearers {
+    word: &'static str,
+    of: TypeId,
+    watches: Vec<usize>,
+}
+
 /// The stream's consumers.
 #[derive(Default)]
 pub struct History {
     pub(crate) watches: Vec<Watch>,
-    /// By type of event, those of them that hear of it, in their order.
-    hearers: Vec<(TypeId, Vec<usize>)>,
+    /// The most frequent ones first.
+    hearers: Vec<Hearers>,
     pub(crate) triggers: Vec<Trigger>,
     pub(crate) awaited: Awaited,
     /// Triggers whose event happened: (line, host, delay).
@@ -152,10 +161,10 @@ impl History {
     /// Takes in one fact.
     pub fn record(&mut self, world: &mut World, host: usize, event: &dyn Event) {
         let now = world.now();
-        let boot = world.hosts[host].boot;
+        let (boot, word) = (world.hosts[host].boot, event.word());
         let kept = world.digest.add(|buffer| {
             let mut facts = Facts::new(buffer);
-            facts.num(now).num(host as u64).num(u64::from(boot)).word(event.word());
+            facts.num(now).num(host as u64).num(u64::from(boot)).word(word);
             event.facts(&mut facts);
         });
         if kept {
@@ -163,7 +172,7 @@ impl History {
             world.digest.tell(now, &world.hosts[host].name, text);
         }
         if let Some(said) = &mut self.said {
-            let what = (host, event.source(), event.word());
+            let what = (host, event.source(), word);
             said.insert(what, (now, format!("{event:?}")));
         }
         if let Some(role) = event.role() {
@@ -171,15 +180,15 @@ impl History {
             self.role_since[host] = now;
         }
         self.note_kernel(host, event);
-        self.trigger(host, event.word());
-        self.awaited.note(event.word());
+        self.trigger(host, word);
+        self.awaited.note(word);
         self.write_line(world, host, now, event);
         world.show(|| Seen::Event { by: world.actor(host), event });
         let fact = Fact { at: now, host, boot, event };
         let view = View { world, roles: &self.roles };
         let mut found: Vec<(String, Finding, bool)> = Vec::new();
         let seeks = self.reach.is_some() && self.reached_at.is_none();
-        let hearers = hearers(&mut self.hearers, &self.watches, event);
+        let hearers = hearers(&mut self.hearers, &self.watches, (event, word));
         for watch in hearers {
             let watch = &mut self.watches[*watch];
             if watch.failed || (watch.claim == Property::Measures && !self.measuring) {
@@ -197,6 +206,9 @@ impl History {
                 watch.failed = true;
                 found.push((watch.word.clone(), finding, watch.expected));
             }
+        }
+        if found.is_empty() {
+            return;
         }
         for (check, finding, expected) in found {
             world.show(|| Seen::Violated);
@@ -347,19 +359,26 @@ impl History {
     }
 }
 
-/// The watches that hear of such an event, found once for each type.
+/// The watches that hear of such an event, found once for each word.
 fn hearers<'a>(
-    known: &'a mut Vec<(TypeId, Vec<usize>)>,
+    known: &'a mut Vec<Hearers>,
     watches: &[Watch],
-    event: &dyn Event,
+    (event, word): (&dyn Event, &'static str),
 ) -> &'a [usize] {
     let of = (event as &dyn Any).type_id();
-    let at = known.iter().position(|(kind, _)| *kind == of).unwrap_or_else(|| {
-        let hear = |at: &usize| watches[*at].check.hears().covers(of);
-        known.push((of, (0..watches.len()).filter(hear).collect()));
+    // A word that lies in two places is only found out about twice.
+    let found = known.iter().position(|known| std::ptr::eq(known.word, word) && known.of == of);
+    let at = found.unwrap_or_else(|| {
+        let hears = |check: &dyn Check| check.hears().covers(of) && !check.ignores(event);
+        let watches = (0..watches.len()).filter(|at| hears(&*watches[*at].check)).collect();
+        known.push(Hearers { word, of, watches });
         known.len() - 1
     });
-    &known[at].1
+    if at < FREQUENT {
+        return &known[at].watches;
+    }
+    known.swap(at / 2, at);
+    &known[at / 2].watches
 }
 
 fn violation(world: &World, check: String, at_ns: Time, finding: Finding) -> Violation {
