@@ -200,7 +200,7 @@ impl Stream {
     /// What has gathered for a partition becomes a batch.
     fn enlist(self: &Arc<Self>, partition: usize) {
         let mut state = lock(&self.state);
-        let now = self.client.host.clock().now();
+        let now = self.client.host.now();
         let op = state.ops;
         let lane = &mut state.lanes[partition];
         let Some(batch) = lane.gathering.take() else { return };

@@ -133,7 +133,7 @@ impl Produces<Params> {
             }
             let at = partition as usize % made.lanes.len();
             let room = made.producer.room(len).await;
-            let time = kafka::time_ms(client.host.clock().now());
+            let time = kafka::time_ms(client.host.now());
             let value = |counted| {
                 let number = number(self.kind, at as u32, counted);
                 kafka_records::value(&self.pool, writer, number, len - HEAD)

@@ -117,7 +117,7 @@ impl KafkaGroup {
     /// Whether members that began then have come to rest.
     fn is_calm(&self, client: &Client, began: Mono) -> bool {
         let after = self.params.calm_after;
-        !after.is_zero() && client.host.clock().now().since(began) > after
+        !after.is_zero() && client.host.now().since(began) > after
     }
 
     /// How long a member takes for the batch of that number.

@@ -262,7 +262,7 @@ impl Worker {
         let at = (self.handed % made.lanes.len() as u64) as usize;
         self.handed += 1;
         let room = made.producer.room(bytes).await;
-        let time = kafka::time_ms(self.client.host.clock().now());
+        let time = kafka::time_ms(self.client.host.now());
         let writer = self.writer;
         let value = |counted| {
             let number = number(Content::Json, at as u32, counted);

@@ -146,7 +146,7 @@ impl Load for KvLoad {
             let ops = kv::ops(client.index, self.params.clients, self.params.count);
             for op in ops {
                 let put = self.draw(host.name(), op, &mut host.rng("load", op));
-                let asked = self.params.paced.then(|| host.clock().now());
+                let asked = self.params.paced.then(|| host.now());
                 // What a plan leaves out still takes its pause: the rest comes at about its time.
                 if !client.skips(op) {
                     self.put(&client, &mut store, &put).await;

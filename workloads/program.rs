@@ -260,12 +260,12 @@ impl Load for Command {
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            let until = client.host.clock().now() + self.params.within;
+            let until = client.host.now() + self.params.within;
             let op = first_op(&client, self.params.count);
             client.invoked(op, RUN, &self.params.run.0, 0);
             loop {
                 let done = self.run(&client, "after", op).await;
-                if done != Some(false) || client.host.clock().now() >= until {
+                if done != Some(false) || client.host.now() >= until {
                     let end = if done == Some(true) { OpEnd::Ok } else { OpEnd::Fail };
                     client.returned(op, end, 0, 0);
                     return;

@@ -93,7 +93,7 @@ impl Indexer {
     pub(crate) fn add(&self, topic: &Arc<str>, records: u64, bytes: u64) {
         let Some(inner) = &self.0 else { return };
         let mut topics = inner.topics.lock();
-        let now = inner.host.clock().now();
+        let now = inner.host.now();
         let new = || Waiting { since: now, records: 0, bytes: 0 };
         let waiting = topics.entry(topic.clone()).or_insert_with(new);
         let (first, short) = (waiting.records == 0, waiting.records < BATCH);
@@ -110,7 +110,7 @@ impl Inner {
     async fn work(self: Arc<Self>) {
         let mut segments: BTreeMap<Arc<str>, File> = BTreeMap::new();
         loop {
-            let now = self.host.clock().now();
+            let now = self.host.now();
             let (batch, next) = self.due(now);
             if let Some((topic, records, bytes)) = batch {
                 if self.batch(&mut segments, &topic, records, bytes).await.is_err() {

@@ -204,7 +204,7 @@ impl Replica {
             true => Some(self.gate.write().await),
             false => None,
         };
-        let now = self.common.host.clock().now();
+        let now = self.common.host.now();
         self.happens(|partition| {
             // Under the lock: what becomes durable later is told to whoever leads then.
             let ends = Ends { end: self.log.end(), durable: self.log.durable() };
@@ -256,7 +256,7 @@ impl Replica {
 
     /// Whether a replica lags for too long.
     pub(crate) fn look(&self) {
-        let now = self.common.host.clock().now();
+        let now = self.common.host.now();
         let mut state = self.state.lock();
         let effects = state.partition.look(now);
         if effects.ask.is_some() {
@@ -421,7 +421,7 @@ impl Replica {
         epoch: i32,
         (start, offset): (i64, i64),
     ) -> Result<(), Kafka> {
-        let now = self.common.host.clock().now();
+        let now = self.common.host.now();
         let mut state = self.state.lock();
         state.partition.admits(epoch)?;
         let (id, boot) = follower;

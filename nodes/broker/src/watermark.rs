@@ -112,7 +112,7 @@ impl<M: Learns> Watermarks<M> {
         if inner.how == How::None {
             return Ok(());
         }
-        let begun = inner.host.clock().now();
+        let begun = inner.host.now();
         if inner.how == How::Logged {
             inner.logged(place, end).await?;
         } else {
@@ -135,7 +135,7 @@ impl<M: Learns> Watermarks<M> {
 impl<M: Learns> Inner<M> {
     /// Records that the way has been gone, for as far as it holds anybody up.
     fn noted(&self, place: Place, end: i64, begun: Mono) {
-        let took = self.host.clock().now().since(begun);
+        let took = self.host.now().since(begun);
         let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         self.host.emit(BrokerEvent::WatermarkNoted { place, end, ns });
     }
@@ -193,7 +193,7 @@ impl<M: Learns> Inner<M> {
         let start = Work { kind: "task_spawn", bytes: 0 };
         let spawn = || {
             thread.spawn("watermark", async move {
-                let begun = self.host.clock().now();
+                let begun = self.host.now();
                 let held = async {
                     let _held = self.proposing.lock().await;
                     started.run(Work { kind: "metadata_propose", bytes: 0 }, || ()).await;

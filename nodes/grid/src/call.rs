@@ -83,7 +83,7 @@ impl Caller {
         raft: Option<Raft>,
     ) -> Caller {
         let (budget, delay) = (config.retry_timeout, config.retry_delay);
-        let patience = Patience::new(config.response_timeout, budget, host.clock().now());
+        let patience = Patience::new(config.response_timeout, budget, host.now());
         let peer = if replicas.contains(&me) { me } else { replicas[0] };
         let (silent, said, draws) = (BTreeSet::new(), false, 0);
         let state = Mutex::new(State { patience, peer, silent, said, draws });

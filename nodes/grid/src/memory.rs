@@ -104,7 +104,7 @@ impl Memory {
             running: None,
             replaces: false,
             parked: Duration::ZERO,
-            looked: host.clock().now(),
+            looked: host.now(),
             stated: None,
             harmed: 0,
         };
@@ -225,7 +225,7 @@ impl Memory {
 
     /// Notes what a piece of work did, and says how long it has to wait.
     fn settle(&self, touched: &Touched) -> Duration {
-        let now = self.host.clock().now();
+        let now = self.host.now();
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
         if touched.replaced && !std::mem::replace(&mut inner.replaces, true) {

@@ -58,7 +58,7 @@ impl Updater {
     fn look(self: &Arc<Self>) {
         let (bytes, leases) = self.known.get();
         self.offer(&leases);
-        let (now, mono) = (self.host.clock().wall(), self.host.clock().now());
+        let (now, mono) = (self.host.clock().wall(), self.host.now());
         let others = (1..=self.layout.nodes).filter(|id| *id != self.me);
         self.alive.ask(mono, others, (&self.thread, &self.links));
         let terms = Terms {

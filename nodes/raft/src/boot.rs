@@ -116,7 +116,7 @@ pub(crate) async fn recovered(
         replicas,
         chained,
         ticks: ticks(host, config),
-        now: host.clock().now(),
+        now: host.now(),
         stop_by: None,
         shared,
         accept,
@@ -246,7 +246,7 @@ fn run(host: &Host, config: &Config, mut driver: Driver, more: impl FnOnce(&mut 
 /// Ticks fall at a random phase, the same for all groups of the host.
 fn ticks(host: &Host, config: &Config) -> Ticks {
     let tick_ns = host::unit::nanos(config.tick);
-    let now = host.clock().now();
+    let now = host.now();
     let phase = host.rng("tick_phase", 0).below(tick_ns);
     let origin = now - std::time::Duration::from_nanos(phase);
     Ticks { origin, tick_ns, done: 0, wake_at: now }
@@ -314,7 +314,7 @@ fn raft_groups(
     logs: BTreeMap<u32, LogStore>,
 ) -> io::Result<Vec<Group>> {
     let logger = slog::Logger::root(slog::Discard, slog::o!());
-    let now = host.clock().now();
+    let now = host.now();
     let (min, max) = config.election_ticks();
     let mut groups = Vec::new();
     for (id, mut log) in logs {

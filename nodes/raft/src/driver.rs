@@ -193,7 +193,7 @@ impl Driver {
     /// Goes through time and inputs, and does what they come to. Yields the error that ends the node.
     fn wake(&mut self, inputs: &mut Vec<Input>) -> Option<io::Error> {
         // Nothing that is decided in this turn rests on a later moment than this one.
-        self.now = self.host.clock().now();
+        self.now = self.host.now();
         self.catch_up(self.now);
         let failed = self.inputs(self.now, inputs);
         self.watch_disk();

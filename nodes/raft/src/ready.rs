@@ -326,7 +326,7 @@ impl Driver {
         if mark.index > store.snapshot_mark().index {
             store.snapshotted(mark, conf, self.config.keep_entries);
         }
-        let took_ns = host::unit::nanos(self.host.clock().now().since(started));
+        let took_ns = host::unit::nanos(self.host.now().since(started));
         let serialized_ns = host::unit::nanos(serialized.since(started));
         let index = mark.index;
         let done = RaftEvent::SnapshotFinished { group, index, bytes, took_ns, serialized_ns };

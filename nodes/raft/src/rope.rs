@@ -7,7 +7,7 @@ use host::Chunks;
 
 /// A reader over a rope.
 pub struct Reader<'a> {
-    parts: Vec<&'a Bytes>,
+    rope: &'a Chunks,
     part: usize,
     /// Offset within the current part.
     at: usize,
@@ -17,8 +17,9 @@ pub struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     /// Reads from the beginning.
+    #[inline]
     pub fn new(rope: &'a Chunks) -> Reader<'a> {
-        Reader { parts: rope.parts().collect(), part: 0, at: 0, left: rope.len(), read: 0 }
+        Reader { rope, part: 0, at: 0, left: rope.len(), read: 0 }
     }
 
     /// Bytes not read yet.
@@ -36,31 +37,49 @@ impl<'a> Reader<'a> {
         if n > self.left {
             return None;
         }
-        self.left -= n;
-        self.read += n;
         let n = usize::try_from(n).expect("bounded by what is in memory");
-        if n == 0 {
+        let Some(part) = self.rope.part(self.part).filter(|_| n > 0) else {
             return Some(Bytes::new());
-        }
-        let here = self.parts[self.part].len() - self.at;
-        if n <= here {
-            let out = self.parts[self.part].slice(self.at..self.at + n);
-            self.advance(n);
+        };
+        if n <= part.len() - self.at {
+            let out = part.slice(self.at..self.at + n);
+            self.advance(part, n);
             return Some(out);
         }
-        let mut flat = Vec::with_capacity(n);
-        while flat.len() < n {
-            let rest = &self.parts[self.part][self.at..];
-            let step = rest.len().min(n - flat.len());
-            flat.extend_from_slice(&rest[..step]);
-            self.advance(step);
-        }
+        let mut flat = vec![0; n];
+        self.copy_to(&mut flat);
         Some(flat.into())
     }
 
-    fn advance(&mut self, n: usize) {
+    /// As `take`, for a few bytes that are not kept.
+    #[inline]
+    pub fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let mut out = [0; N];
+        if N as u64 > self.left {
+            return None;
+        }
+        self.copy_to(&mut out);
+        Some(out)
+    }
+
+    #[inline]
+    fn copy_to(&mut self, mut out: &mut [u8]) {
+        while !out.is_empty() {
+            let part = self.rope.part(self.part).expect("as many bytes are left");
+            let step = out.len().min(part.len() - self.at);
+            let (now, later) = out.split_at_mut(step);
+            now.copy_from_slice(&part[self.at..self.at + step]);
+            out = later;
+            self.advance(part, step);
+        }
+    }
+
+    #[inline]
+    fn advance(&mut self, part: &Bytes, n: usize) {
+        self.left -= n as u64;
+        self.read += n as u64;
         self.at += n;
-        if self.at == self.parts[self.part].len() {
+        if self.at == part.len() {
             self.part += 1;
             self.at = 0;
         }
@@ -72,6 +91,7 @@ pub struct Numbers<'a>(pub &'a [u8]);
 
 impl<'a> Numbers<'a> {
     /// The next `n` bytes.
+    #[inline]
     pub fn bytes(&mut self, n: usize) -> Option<&'a [u8]> {
         let (head, rest) = self.0.split_at_checked(n)?;
         self.0 = rest;
@@ -79,16 +99,19 @@ impl<'a> Numbers<'a> {
     }
 
     /// The next byte.
+    #[inline]
     pub fn u8(&mut self) -> Option<u8> {
         self.bytes(1).map(|b| b[0])
     }
 
     /// The next four bytes.
+    #[inline]
     pub fn u32(&mut self) -> Option<u32> {
         self.bytes(4).map(|b| u32::from_le_bytes([b[0], b[1], b[2], b[3]]))
     }
 
     /// The next eight bytes.
+    #[inline]
     pub fn u64(&mut self) -> Option<u64> {
         let b = self.bytes(8)?;
         Some(u64::from_le_bytes([b[0], b[1], b[2], b[3], b[4], b[5], b[6], b[7]]))
@@ -114,7 +137,8 @@ mod tests {
             let mut reader = Reader::new(&rope);
             let mut at = 0usize;
             for n in takes {
-                match reader.take(n) {
+                let few = |few: [u8; 3]| Bytes::copy_from_slice(&few);
+                match if n == 3 { reader.array().map(few) } else { reader.take(n) } {
                     Some(bytes) => {
                         prop_assert_eq!(&bytes[..], &flat[at..at + n as usize]);
                         at += n as usize;

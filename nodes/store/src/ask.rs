@@ -140,7 +140,7 @@ impl Asker {
     }
 
     pub(crate) fn patience(&self, within: Duration) -> Patience {
-        Patience { until: self.host.clock().now() + within, each: TRY.max(within / 4) }
+        Patience { until: self.host.now() + within, each: TRY.max(within / 4) }
     }
 
     /// Asks until there is a definite answer or time is over.
@@ -189,7 +189,7 @@ impl Asker {
             self.link = None;
             self.target = at;
         }
-        let until = self.host.clock().now() + within;
+        let until = self.host.now() + within;
         let attempt = self.attempt(request, Patience { until, each: within }).await;
         attempt.map_err(|(Missed::Unsent(why) | Missed::Sent(why))| why)
     }
@@ -229,7 +229,7 @@ impl Asker {
     }
 
     fn left(&self, patience: Patience) -> Duration {
-        patience.until.since(self.host.clock().now())
+        patience.until.since(self.host.now())
     }
 
     /// One request to the current node, and its reply. A connection whose reply did not come is

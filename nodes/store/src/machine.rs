@@ -255,7 +255,7 @@ impl StateMachine for Machine {
     fn apply(&mut self, index: u64, _: u64, context: &Bytes, data: &Bytes) -> Bytes {
         let mut table = self.table.lock();
         if table.plants.session_expires_by_own_clock {
-            table.expire(index, self.table.host.clock().now());
+            table.expire(index, self.table.host.now());
         }
         let Outcome { answer, said } = table.apply(index, context, data);
         let size = table.size();

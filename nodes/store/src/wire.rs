@@ -250,7 +250,7 @@ fn put_ids(out: &mut Vec<u8>, ids: &[u64]) {
 }
 
 fn take_ids(reader: &mut Reader<'_>) -> Option<Vec<u64>> {
-    let count = reader.take(2)?;
+    let count = reader.array::<2>()?;
     let count = usize::from(u16::from_le_bytes([count[0], count[1]]));
     if count > MAX_IDS {
         return None;
@@ -283,7 +283,7 @@ fn seal(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
 /// A reader of what follows the sum, if that fits.
 fn unseal(frame: &Chunks) -> Option<Reader<'_>> {
     let mut reader = Reader::new(frame);
-    let expected = Numbers(&reader.take(SUM as u64)?).u32()?;
+    let expected = Numbers(&reader.array::<SUM>()?).u32()?;
     let (mut sum, mut skip) = (crc32fast::Hasher::new(), SUM);
     for part in frame.parts() {
         let here = skip.min(part.len());
@@ -369,12 +369,12 @@ pub(crate) fn decode_request(frame: &Chunks) -> Option<(u64, Request)> {
         2 => Request::Get { key: take_key(&mut reader)? },
         3 => Request::Status,
         4 => Request::Open,
-        8 => Request::Transfer { to: Numbers(&reader.take(8)?).u64()? },
+        8 => Request::Transfer { to: Numbers(&reader.array::<8>()?).u64()? },
         9 => Request::Members,
         11 => Request::Addresses,
         10 => {
-            let flags = reader.take(1)?[0];
-            let index = Numbers(&reader.take(8)?).u64()?;
+            let flags = reader.array::<1>()?[0];
+            let index = Numbers(&reader.array::<8>()?).u64()?;
             let (voters, learners) = (take_ids(&mut reader)?, take_ids(&mut reader)?);
             if flags > 3 {
                 return None;
@@ -383,7 +383,7 @@ pub(crate) fn decode_request(frame: &Chunks) -> Option<(u64, Request)> {
             Request::Change(Target { voters, learners, catch_up: flags & 1 != 0, since })
         }
         7 => {
-            let limit = Numbers(&reader.take(4)?).u32()?;
+            let limit = Numbers(&reader.array::<4>()?).u32()?;
             Request::Range { from: take_key(&mut reader)?, to: take_key(&mut reader)?, limit }
         }
         _ => return None,
@@ -392,11 +392,11 @@ pub(crate) fn decode_request(frame: &Chunks) -> Option<(u64, Request)> {
 }
 
 fn take_command(kind: u8, reader: &mut Reader<'_>) -> Option<Request> {
-    let by = By::decode(&mut Numbers(&reader.take(By::LEN as u64)?))?;
+    let by = By::decode(&mut Numbers(&reader.array::<{ By::LEN }>()?))?;
     let act = match kind {
         1 => Act::Put,
         5 => Act::Delete,
-        _ => Act::CompareAndSet { expected: Numbers(&reader.take(8)?).u64()? },
+        _ => Act::CompareAndSet { expected: Numbers(&reader.array::<8>()?).u64()? },
     };
     let key = take_key(reader)?;
     // What follows a delete's key is no part of it.
@@ -405,13 +405,13 @@ fn take_command(kind: u8, reader: &mut Reader<'_>) -> Option<Request> {
 }
 
 fn head(reader: &mut Reader<'_>) -> Option<(u8, u64)> {
-    let head = reader.take(9)?;
+    let head = reader.array::<9>()?;
     let mut n = Numbers(&head);
     Some((n.u8()?, n.u64()?))
 }
 
 fn take_key(reader: &mut Reader<'_>) -> Option<Bytes> {
-    let len = reader.take(2)?;
+    let len = reader.array::<2>()?;
     let len = u16::from_le_bytes([len[0], len[1]]);
     if usize::from(len) > MAX_KEY {
         return None;
@@ -444,7 +444,7 @@ pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
         4 => Reply::Redirect { leader: next()? },
         5 => Reply::Busy,
         6 => {
-            let code = reader.take(1)?[0];
+            let code = reader.array::<1>()?[0];
             Reply::Refused { rule: *Rule::ALL.get(usize::from(code))? }
         }
         7 => Reply::Lost,
@@ -467,9 +467,9 @@ pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
             learners: take_ids(&mut reader)?,
         }),
         15 => {
-            let count = reader.take(2)?;
+            let count = reader.array::<2>()?;
             let one = |reader: &mut Reader<'_>| {
-                Some((Numbers(&reader.take(8)?).u64()?, take_key(reader)?))
+                Some((Numbers(&reader.array::<8>()?).u64()?, take_key(reader)?))
             };
             let all = 0..u16::from_le_bytes([count[0], count[1]]);
             Reply::Addresses(all.map(|_| one(&mut reader)).collect::<Option<_>>()?)
@@ -480,7 +480,7 @@ pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
 }
 
 fn take_items(reader: &mut Reader<'_>) -> Option<Reply> {
-    let head = reader.take(5)?;
+    let head = reader.array::<5>()?;
     let mut n = Numbers(&head);
     let (more, count) = (n.u8()?, n.u32()?);
     // An item is never shorter than its head, so a count that lies is found out early.

@@ -88,7 +88,7 @@ impl Link {
             self.inner.options.max_in_flight
         };
         while self.flights.len() < limit.max(1) {
-            let now = self.inner.host.clock().now();
+            let now = self.inner.host.now();
             if self.channel.as_ref().is_some_and(Channel::closed) {
                 // What is on its way hears of it first.
                 if !self.flights.is_empty() {
@@ -135,7 +135,7 @@ impl Link {
             }
             Err(_) => {
                 inner.cluster.refresh();
-                Err(inner.host.clock().now() + UNREACHED)
+                Err(inner.host.now() + UNREACHED)
             }
         }
     }
@@ -228,7 +228,7 @@ impl Link {
 
     /// An answer that is late takes the connection with it, and whatever is on its way.
     fn late(&mut self) {
-        let now = self.inner.host.clock().now();
+        let now = self.inner.host.now();
         if self.flights.iter().all(|flight| now < flight.until) {
             return;
         }
@@ -242,7 +242,7 @@ impl Link {
     /// Ends what has taken too long, on its way or not.
     fn expire(&mut self) {
         let inner = &self.inner;
-        let now = inner.host.clock().now();
+        let now = inner.host.now();
         let expired = inner.queues().expire(Some(self.node), now);
         for (parcel, outcome) in expired {
             inner.ended(parcel, outcome);
@@ -263,7 +263,7 @@ impl Link {
             let parcels = flight.parcels.iter().map(|p| p.since + delivery);
             parcels.min().unwrap_or(Mono::NEVER).min(flight.until)
         });
-        let queued = inner.queues().next(self.node, inner.host.clock().now());
+        let queued = inner.queues().next(self.node, inner.host.now());
         flights.min().unwrap_or(Mono::NEVER).min(queued)
     }
 }

@@ -120,7 +120,7 @@ impl Member {
     }
 
     fn now(&self) -> Mono {
-        self.host.clock().now()
+        self.host.now()
     }
 
     /// Takes part until that time, and then leaves. What is read goes to `works`, which says how long it

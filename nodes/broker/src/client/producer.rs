@@ -155,7 +155,7 @@ impl Inner {
         fresh: Fresh<'_, '_>,
         waiter: Option<oneshot::Sender<Outcome>>,
     ) {
-        let now = self.host.clock().now();
+        let now = self.host.now();
         let mut queues = self.queues();
         let (parcel, wake) = queues.push(lane, now, fresh);
         parcel.waiters.extend(waiter);
@@ -192,7 +192,7 @@ impl Inner {
     pub(crate) fn settle(self: &Arc<Self>, parcel: Parcel, answer: Answer) {
         let lane = parcel.lane;
         let mut queues = self.queues();
-        let settled = queues.settle(parcel, answer, self.host.clock().now());
+        let settled = queues.settle(parcel, answer, self.host.now());
         let leader = queues.leader(lane);
         drop(queues);
         match settled {

@@ -86,7 +86,7 @@ pub(super) async fn watch(control: Control) {
                 age = Age::default();
                 continue;
             }
-            let now = control.host.clock().now();
+            let now = control.host.now();
             control.metadata.with(|image| sessions.silent(now, image, session, every))
         };
         for (broker, epoch) in silent {

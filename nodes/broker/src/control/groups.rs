@@ -95,7 +95,7 @@ impl Control {
         let keeps = self.own.offsets_retention;
         let ages = self.book.with(Ledger::ages);
         let step = (keeps / 100).min(LONGEST_STEP);
-        if let Some(by) = age.grows(self.host.clock().now(), ages, step) {
+        if let Some(by) = age.grows(self.host.now(), ages, step) {
             let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
             // Whoever is controller next goes on with what the log has.
             let _ = self.log_group(&Entry::Age { by_ms: ms(by), most_ms: ms(keeps) }).await;

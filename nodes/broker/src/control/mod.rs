@@ -241,18 +241,18 @@ impl Control {
     fn until(&self, timeout_ms: i32) -> Option<Mono> {
         let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
         let limit = limit.min(self.own.session_timeout);
-        (!limit.is_zero()).then(|| self.host.clock().now() + limit)
+        (!limit.is_zero()).then(|| self.host.now() + limit)
     }
 
     /// What the controller answers until then, and whether it was asked before.
     async fn forward(&self, ask: Ask, until: Mono) -> Option<(Told, bool)> {
-        let left = until.since(self.host.clock().now());
+        let left = until.since(self.host.now());
         self.host.clock().within(left, self.ask_again(ask)).await
     }
 
     /// Waits until this broker's metadata say so, or for no longer than that.
     async fn see(&self, until: Mono, so: impl Fn(&Image) -> bool) {
-        let left = until.since(self.host.clock().now());
+        let left = until.since(self.host.now());
         let seen = self.metadata.until(|image| so(image).then_some(()));
         let _ = self.host.clock().within(left, seen).await;
     }
@@ -330,7 +330,7 @@ async fn live(control: Control, empty: bool) {
         if control.leaves.load(Ordering::SeqCst) {
             return;
         }
-        next = control.host.clock().now() + control.own.heartbeat_interval;
+        next = control.host.now() + control.own.heartbeat_interval;
         let ask = control.ask(Ask::Heartbeat(control.heartbeat()));
         match control.host.clock().within(control.patience(), ask).await {
             // The controller knows another boot of this broker, or none: it has to know this one.
@@ -339,10 +339,10 @@ async fn live(control: Control, empty: bool) {
                 control.host.clock().within(control.own.session_timeout, again).await;
             }
             Some(Told::Heartbeat(told)) if told.is_fenced => {
-                next = next.min(control.host.clock().now() + PAUSES[1]);
+                next = next.min(control.host.now() + PAUSES[1]);
             }
             Some(_) => {}
-            None => next = control.host.clock().now(),
+            None => next = control.host.now(),
         }
     }
 }

@@ -76,7 +76,7 @@ impl Control {
         };
         match self.propose(&command).await {
             Answer::Registered { epoch } => {
-                self.sessions.lock().hear(broker, self.host.clock().now());
+                self.sessions.lock().hear(broker, self.host.now());
                 out.with_broker_epoch(epoch)
             }
             other => out.with_error_code(code(&other)),
@@ -95,7 +95,7 @@ impl Control {
         let Some(broker) = known.filter(|broker| broker.epoch == epoch) else {
             return out.with_error_code(ResponseError::StaleBrokerEpoch.code());
         };
-        self.sessions.lock().hear(id, self.host.clock().now());
+        self.sessions.lock().hear(id, self.host.now());
         if request.want_shut_down {
             return match self.fence(id, epoch).await {
                 Answer::Done { .. } => out.with_should_shut_down(true),

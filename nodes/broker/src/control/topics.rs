@@ -79,7 +79,7 @@ impl Control {
         request: MetadataRequest,
         version: i16,
     ) -> MetadataResponse {
-        let until = self.host.clock().now() + CREATION;
+        let until = self.host.now() + CREATION;
         let wanted = match request.topics {
             // Before version 1 there was no other way to ask for all.
             Some(topics) if version > 0 || !topics.is_empty() => Some(topics),
@@ -177,7 +177,7 @@ impl Control {
         if !creates {
             return unknown(ResponseError::UnknownTopicOrPartition);
         }
-        let left = until.since(self.host.clock().now());
+        let left = until.since(self.host.now());
         let created = async {
             self.somebody().await;
             let made = self.create_topic(name, -1, -1).await;
@@ -228,7 +228,7 @@ impl Control {
         let Some(until) = self.until(request.timeout_ms) else {
             return self.serve_create(request).await;
         };
-        let left = until.since(self.host.clock().now());
+        let left = until.since(self.host.now());
         let _ = self.host.clock().within(left, self.somebody()).await;
         let forwarded = Ask::Create(request.clone().with_timeout_ms(0));
         let Some((Told::Created(told), _)) = self.forward(forwarded, until).await else {

@@ -64,7 +64,7 @@ struct Listening<'a> {
 impl Drop for Listening<'_> {
     fn drop(&mut self) {
         if !self.answered {
-            let now = self.groups.0.host.clock().now();
+            let now = self.groups.0.host.now();
             self.groups.0.office.lock().hang_up(now, self.group, self.ticket);
             self.groups.0.sooner.notify_one();
         }
@@ -88,7 +88,7 @@ impl Groups {
         }
         if !office.lock().is_open() {
             control.up_to_date().await?;
-            let now = self.0.host.clock().now();
+            let now = self.0.host.now();
             let kept = control.ledger().with(|ledger| {
                 let groups = ledger.all().filter(|(_, kept)| !kept.is_empty());
                 groups.map(|(name, kept)| (name.clone(), kept.clone())).collect::<Vec<_>>()
@@ -127,7 +127,7 @@ impl Groups {
         what: impl FnOnce(&mut Waiting, &mut Group, Mono) -> (Effects, T),
     ) -> T {
         let Inner { host, thread, control, office, .. } = &*self.0;
-        let now = host.clock().now();
+        let now = host.now();
         let kept = || control.ledger().with(|ledger| ledger.get(group).cloned());
         let (log, found, lacks_watch) = {
             let mut office = office.lock();
@@ -178,9 +178,9 @@ impl Groups {
     /// Does what is due, for as long as this broker coordinates and has groups.
     async fn look_after(self) {
         let Inner { host, control, office, sooner, .. } = &*self.0;
-        let mut planned = host.clock().now();
+        let mut planned = host.now();
         loop {
-            let now = host.clock().now();
+            let now = host.now();
             if !control.leads() {
                 office.lock().quit();
             }

@@ -134,7 +134,7 @@ impl Inner {
             return if state.closed { Next::End } else { Next::Wait(None) };
         }
         let Some(wait) = self.profile.wait else { return Next::Commit };
-        let waited = self.host.clock().now().since(state.waiting_since);
+        let waited = self.host.now().since(state.waiting_since);
         match wait.checked_sub(waited) {
             Some(left) if !left.is_zero() && !state.closed && !self.profile.is_full(&state) => {
                 Next::Wait(Some(left))
@@ -265,7 +265,7 @@ impl Inner {
         if flush == 1 {
             return true;
         }
-        let now = self.host.clock().now();
+        let now = self.host.now();
         let mut unsynced = self.unsynced.lock();
         unsynced.records += records;
         let since = *unsynced.since.get_or_insert(now);
@@ -277,7 +277,7 @@ impl Inner {
     fn flush_due(&self) -> Option<Duration> {
         let waits = self.profile.flush_wait?;
         let since = self.unsynced.lock().since?;
-        Some(waits.saturating_sub(self.host.clock().now().since(since)))
+        Some(waits.saturating_sub(self.host.now().since(since)))
     }
 
     fn progress(&self, end: i64) {

@@ -33,7 +33,7 @@ pub(super) async fn list(
     version: i16,
 ) -> ListOffsetsResponse {
     let follower = request.replica_id.0 >= 0;
-    let opens = broker.host.clock().now() + OPENING;
+    let opens = broker.host.now() + OPENING;
     let mut named = BTreeSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {

@@ -96,12 +96,12 @@ pub(super) async fn enter(
         -1 => Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)),
         _ => LONGEST,
     };
-    let until = broker.host.clock().now() + span.min(LONGEST);
+    let until = broker.host.now() + span.min(LONGEST);
     let parts = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     let pending = Pending::new(parts);
     let data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let whole: usize = data.map(|data| data.records.as_ref().map_or(0, |r| r.len())).sum();
-    let opens = broker.host.clock().now() + OPENING;
+    let opens = broker.host.now() + OPENING;
     let (mut number, mut failed) = (0, false);
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data {

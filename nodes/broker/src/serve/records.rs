@@ -28,7 +28,7 @@ pub(super) async fn delete(
     broker: &Broker,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
-    let now = broker.host.clock().now();
+    let now = broker.host.now();
     let until = now + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     // All of them first, so that the others hear of all at once.
     let mut topics = Vec::with_capacity(request.topics.len());

@@ -57,7 +57,7 @@ impl Node {
     }
 
     fn after(&mut self, time: Duration) {
-        self.machine.set_now((self.driver.host.clock().now() + time).0);
+        self.machine.set_now((self.driver.host.now() + time).0);
         self.gets(vec![]);
     }
 

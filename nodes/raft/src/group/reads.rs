@@ -197,7 +197,7 @@ impl Group {
     }
 
     pub(super) fn give_up_lease(&mut self, host: &Host, term: u64) {
-        let clock = self.lease_clock(host, host.clock().now());
+        let clock = self.lease_clock(host, host.now());
         let stated = self.lease_stated > Mono(0);
         if self.lease.as_mut().is_some_and(|lease| lease.give_up(clock)) && stated {
             host.emit(RaftEvent::LeaseEnded { group: self.id, term });

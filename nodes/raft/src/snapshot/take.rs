@@ -111,7 +111,7 @@ impl Taker {
 
     async fn take(&self, group: u32) -> io::Result<Taken> {
         let replica = &self.replicas[&group];
-        let started = self.host.clock().now();
+        let started = self.host.now();
         let (index, bytes, kind, rests) = {
             let replica = replica.lock();
             let delta = self.delta(&replica);
@@ -141,7 +141,7 @@ impl Taker {
             (mark, since, encode(group, mark, &conf, (since, &image)), conf)
         };
         let (mark, since, rope, conf) = self.thread.run(work, capture).await;
-        let (bytes, serialized) = (rope.len(), self.host.clock().now());
+        let (bytes, serialized) = (rope.len(), self.host.now());
         let _image = self.buffer(bytes)?;
         let target = path(group, mark.index);
         let tmp = format!("{target}.tmp");

@@ -12,9 +12,9 @@
 
 use bytes::{BufMut, BytesMut};
 use host::{Chunks, Class};
-use protobuf::{CodedInputStream, CodedOutputStream, Message as _};
 use raft::eraftpb::{Entry, Message, MessageType};
 
+use super::proto;
 use crate::chain::{ENVELOPE, body_crc};
 use crate::members::{is_change, read};
 use crate::rope::{Numbers, Reader};
@@ -59,7 +59,7 @@ pub(crate) fn encode(
     messages: &mut impl Iterator<Item = Envelope>,
     more: impl Fn(u64) -> bool,
 ) -> Frame {
-    let mut flat = Vec::with_capacity(64);
+    let mut flat = Vec::with_capacity(128);
     flat.put_bytes(0, HEAD);
     let mut bodies = Vec::new();
     let (mut count, mut bytes) = (0u32, 0u64);
@@ -99,11 +99,7 @@ fn put(flat: &mut Vec<u8>, bodies: &mut Vec<bytes::Bytes>, envelope: Envelope) {
         bodies.push(std::mem::take(&mut entry.data));
     }
     let begin = flat.len();
-    let mut out = CodedOutputStream::vec(flat);
-    message.compute_size();
-    message.write_to_with_cached_sizes(&mut out).expect("a vector takes everything");
-    out.flush().expect("a vector takes everything");
-    drop(out);
+    proto::write(flat, &message);
     let len = (flat.len() - begin) as u32;
     flat[header_len_at..header_len_at + 4].copy_from_slice(&len.to_le_bytes());
     bodies[first..].iter().for_each(|body| flat.put_u32_le(body.len() as u32));
@@ -141,7 +137,7 @@ pub(crate) fn decode(
     mut each: impl FnMut(Envelope),
 ) -> Result<(), Garbage> {
     let mut reader = Reader::new(frame);
-    let head = reader.take(HEAD as u64).ok_or(Garbage("no header"))?;
+    let head = reader.array::<HEAD>().ok_or(Garbage("no header"))?;
     let mut n = Numbers(&head);
     let (len, count) = n.u32().zip(n.u32()).ok_or(Garbage("no header"))?;
     if count == 0 || count > MAX_MESSAGES {
@@ -159,10 +155,11 @@ pub(crate) fn decode(
         let (group, size) = n.u32().zip(n.u32()).ok_or(Garbage("a message beyond the header"))?;
         at += 8;
         let end = at + size as usize;
-        if n.bytes(size as usize).is_none() {
-            return Err(Garbage("a message beyond the header"));
+        let bytes = n.bytes(size as usize).ok_or(Garbage("a message beyond the header"))?;
+        let mut message = Message::default();
+        if !proto::read(&header, bytes, &mut message) {
+            return Err(Garbage("not a message"));
         }
-        let mut message = parse(&header.slice(at..end))?;
         at = end;
         for entry in message.entries.iter_mut() {
             let body_len = n.u32().ok_or(Garbage("a body without length"))?;
@@ -215,13 +212,6 @@ fn readable(entry: &Entry, sums: Sums) -> Result<(), Garbage> {
         return Err(Garbage("a body that its checksum does not fit"));
     }
     Ok(())
-}
-
-fn parse(bytes: &bytes::Bytes) -> Result<Message, Garbage> {
-    let mut message = Message::default();
-    let mut input = CodedInputStream::from_carllerche_bytes(bytes);
-    message.merge_from(&mut input).map_err(|_| Garbage("not a message"))?;
-    Ok(message)
 }
 
 /// A message on its own, without entries: how a snapshot announces itself.

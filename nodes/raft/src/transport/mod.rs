@@ -6,6 +6,7 @@
 pub(crate) mod accept;
 pub(crate) mod codec;
 pub(crate) mod link;
+mod proto;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use host::{Chunks, Members};

@@ -38,6 +38,9 @@ const BEGINNING: usize = MAGIC.len() + 16;
 /// A context is a command header; anything longer is no record.
 pub(crate) const MAX_CONTEXT: usize = 1 << 20;
 
+/// Bytes by which a buffer of records grows at least. A batch keeps its buffer alive, so it stays small.
+const ROOM: usize = 1024;
+
 const ENTRY: u8 = 1;
 const HARD: u8 = 2;
 const MARK: u8 = 3;
@@ -79,19 +82,24 @@ struct Head {
 fn put(out: &mut BytesMut, (salt, lag): (u32, u16), head: &Head, context: &[u8]) {
     assert!(context.len() <= MAX_CONTEXT, "a context of {} bytes", context.len());
     let start = out.len();
-    out.put_u32_le(0);
-    out.put_u8(head.kind);
-    out.put_u8(head.entry_type);
-    out.put_u16_le(lag);
-    out.put_u32_le(context.len() as u32);
-    out.put_u32_le(head.body_len);
-    out.put_u32_le(head.body_crc);
-    out.put_u32_le(head.group);
-    out.put_u64_le(head.index);
-    out.put_u64_le(head.term);
-    out.put_u64_le(head.chain);
-    assert_eq!(out.len() - start, HEADER);
-    out.put_slice(context);
+    let mut header = [0; HEADER];
+    let mut rest = &mut header[4..];
+    rest.put_u8(head.kind);
+    rest.put_u8(head.entry_type);
+    rest.put_u16_le(lag);
+    rest.put_u32_le(context.len() as u32);
+    rest.put_u32_le(head.body_len);
+    rest.put_u32_le(head.body_crc);
+    rest.put_u32_le(head.group);
+    rest.put_u64_le(head.index);
+    rest.put_u64_le(head.term);
+    rest.put_u64_le(head.chain);
+    assert!(rest.is_empty());
+    if out.capacity() - start < HEADER + context.len() {
+        out.reserve(ROOM.max(HEADER + context.len()));
+    }
+    out.extend_from_slice(&header);
+    out.extend_from_slice(context);
     let crc = header_crc(head.kind, salt, &out[start + 4..], &[]);
     out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
 }
@@ -234,7 +242,7 @@ pub(crate) fn decode_with(
     if reader.left() == 0 {
         return Ok(None);
     }
-    let header = reader.take(HEADER as u64).ok_or(Bad::Damaged("a header is cut short"))?;
+    let header = reader.array::<HEADER>().ok_or(Bad::Damaged("a header is cut short"))?;
     let numbers = || {
         let mut n = Numbers(&header);
         let (crc, kind, entry_type, _lag) = (n.u32()?, n.u8()?, n.u8()?, n.bytes(2)?);

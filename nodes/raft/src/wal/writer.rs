@@ -123,7 +123,7 @@ impl Writer {
             host: host.clone(),
             thread: thread.clone(),
             cycle,
-            boot: host.clock().now(),
+            boot: host.now(),
             owed: None,
             flushing: None,
             through: 0,
@@ -239,7 +239,7 @@ impl Writer {
 
     /// The first time from now on at which a cycle ends.
     fn cycle_end(&self) -> Mono {
-        let now = self.host.clock().now();
+        let now = self.host.now();
         match host::unit::nanos(self.cycle.interval) {
             0 => now,
             every => Mono(self.boot.0 + now.0.saturating_sub(self.boot.0).div_ceil(every) * every),
@@ -279,7 +279,7 @@ impl Writer {
         match urgent {
             Sync::Later => {}
             Sync::Cycle => self.owed = self.owed.or_else(|| Some(self.cycle_end())),
-            Sync::Now => self.owed = Some(self.host.clock().now()),
+            Sync::Now => self.owed = Some(self.host.now()),
         }
         urgent
     }

@@ -1,0 +1,244 @@
+//! Raft's messages in protobuf's form, the very bytes that the library writes. The everyday ones, without a
+//! snapshot or a field that we do not know, are written and read here in a fifth of its instructions;
+//! whatever else there is, also what is no message at all, goes to the library.
+//!
+//! Numbers and order of the fields: `eraftpb.proto` of raft-proto 0.7.
+
+use bytes::Bytes;
+use protobuf::{CodedInputStream, Message as _, ProtobufEnum};
+use raft::eraftpb::{Entry, EntryType, Message, MessageType};
+
+/// How a field's value is written.
+const NUMBER: u8 = 0;
+const BYTES: u8 = 2;
+
+/// Appends a message.
+pub(super) fn write(out: &mut Vec<u8>, message: &Message) {
+    if !is_everyday(message) {
+        return message.write_to_vec(out).expect("a vector takes everything");
+    }
+    number(out, 1, message.msg_type as u64);
+    number(out, 2, message.to);
+    number(out, 3, message.from);
+    number(out, 4, message.term);
+    number(out, 5, message.log_term);
+    number(out, 6, message.index);
+    for entry in message.entries.iter() {
+        out.push(7 << 3 | BYTES);
+        varint(out, entry_len(entry));
+        number(out, 1, entry.entry_type as u64);
+        number(out, 2, entry.term);
+        number(out, 3, entry.index);
+        bytes(out, 6, &entry.context);
+    }
+    number(out, 8, message.commit);
+    number(out, 15, message.commit_term);
+    number(out, 13, message.request_snapshot);
+    number(out, 10, u64::from(message.reject));
+    number(out, 11, message.reject_hint);
+    bytes(out, 12, &message.context);
+}
+
+fn is_everyday(message: &Message) -> bool {
+    let plain = |e: &Entry| e.data.is_empty() && !e.sync_log && e.unknown_fields.fields.is_none();
+    message.snapshot.is_none()
+        && (message.priority, message.deprecated_priority) == (0, 0)
+        && message.unknown_fields.fields.is_none()
+        && message.entries.iter().all(plain)
+}
+
+fn entry_len(entry: &Entry) -> u64 {
+    let field = |n: u64| n.checked_ilog2().map_or(0, |bit| 2 + u64::from(bit / 7));
+    let context = entry.context.len() as u64;
+    field(entry.entry_type as u64)
+        + field(entry.term)
+        + field(entry.index)
+        + field(context)
+        + context
+}
+
+#[inline]
+fn number(out: &mut Vec<u8>, field: u8, n: u64) {
+    if n != 0 {
+        out.push(field << 3 | NUMBER);
+        varint(out, n);
+    }
+}
+
+fn bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
+    if !bytes.is_empty() {
+        out.push(field << 3 | BYTES);
+        varint(out, bytes.len() as u64);
+        out.extend_from_slice(bytes);
+    }
+}
+
+#[inline]
+fn varint(out: &mut Vec<u8>, mut n: u64) {
+    while n >= 0x80 {
+        out.push(n as u8 | 0x80);
+        n >>= 7;
+    }
+    out.push(n as u8);
+}
+
+/// Reads `part`, which lies in `whole`, into an empty message that shares its bytes. False if it is none.
+pub(super) fn read(whole: &Bytes, part: &[u8], message: &mut Message) -> bool {
+    read_everyday(Fields(whole, part), message).is_some() || {
+        *message = Message::default();
+        let part = whole.slice_ref(part);
+        message.merge_from(&mut CodedInputStream::from_carllerche_bytes(&part)).is_ok()
+    }
+}
+
+fn read_everyday(mut fields: Fields<'_>, message: &mut Message) -> Option<()> {
+    while let Some(tag) = fields.tag() {
+        match tag {
+            (1, NUMBER) => message.msg_type = fields.word::<MessageType>()?,
+            (2, NUMBER) => message.to = fields.number()?,
+            (3, NUMBER) => message.from = fields.number()?,
+            (4, NUMBER) => message.term = fields.number()?,
+            (5, NUMBER) => message.log_term = fields.number()?,
+            (6, NUMBER) => message.index = fields.number()?,
+            (7, BYTES) => message.entries.push(read_entry(fields.within()?)?),
+            (8, NUMBER) => message.commit = fields.number()?,
+            (10, NUMBER) => message.reject = fields.number().filter(|n| *n <= 1)? == 1,
+            (11, NUMBER) => message.reject_hint = fields.number()?,
+            (12, BYTES) => message.context = fields.within()?.shared(),
+            (13, NUMBER) => message.request_snapshot = fields.number()?,
+            (15, NUMBER) => message.commit_term = fields.number()?,
+            _ => return None,
+        }
+    }
+    Some(())
+}
+
+fn read_entry(mut fields: Fields<'_>) -> Option<Entry> {
+    let mut entry = Entry::default();
+    while let Some(tag) = fields.tag() {
+        match tag {
+            (1, NUMBER) => entry.entry_type = fields.word::<EntryType>()?,
+            (2, NUMBER) => entry.term = fields.number()?,
+            (3, NUMBER) => entry.index = fields.number()?,
+            (6, BYTES) => entry.context = fields.within()?.shared(),
+            _ => return None,
+        }
+    }
+    Some(entry)
+}
+
+/// What is left to read of a message, and the bytes in which it lies.
+struct Fields<'a>(&'a Bytes, &'a [u8]);
+
+impl<'a> Fields<'a> {
+    /// The next field and how it is written. Those from 16 on are misread, as ones that nobody knows.
+    fn tag(&mut self) -> Option<(u8, u8)> {
+        self.1.split_off_first().map(|tag| (tag >> 3, tag & 7))
+    }
+
+    /// Up to 63 bits.
+    #[inline]
+    fn number(&mut self) -> Option<u64> {
+        let mut n = 0;
+        for shift in (0..63).step_by(7) {
+            let byte = *self.1.split_off_first()?;
+            n |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Some(n);
+            }
+        }
+        None
+    }
+
+    fn word<E: ProtobufEnum>(&mut self) -> Option<E> {
+        E::from_i32(i32::try_from(self.number()?).ok()?)
+    }
+
+    fn within(&mut self) -> Option<Fields<'a>> {
+        let len = usize::try_from(self.number()?).ok()?;
+        Some(Fields(self.0, self.1.split_off(..len)?))
+    }
+
+    fn shared(self) -> Bytes {
+        self.0.slice_ref(self.1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Of every length, and often nothing.
+    fn numbers(count: usize) -> impl Strategy<Value = Vec<u64>> {
+        vec((any::<u64>(), 0u32..90).prop_map(|(n, by)| n.checked_shr(by).unwrap_or(0)), count)
+    }
+
+    fn entry() -> impl Strategy<Value = Entry> {
+        let parts = (0..3, numbers(2), vec(any::<u8>(), 0..200), 0..30);
+        parts.prop_map(|(kind, n, context, rare)| Entry {
+            entry_type: EntryType::from_i32(kind).unwrap(),
+            term: n[0],
+            index: n[1],
+            context: context.into(),
+            sync_log: rare == 0,
+            data: if rare == 1 { "body".into() } else { Bytes::new() },
+            ..Entry::default()
+        })
+    }
+
+    fn message() -> impl Strategy<Value = Message> {
+        let kinds = proptest::sample::select(MessageType::values());
+        let parts = (kinds, numbers(10), vec(entry(), 0..3), vec(any::<u8>(), 0..20), 0..20);
+        parts.prop_map(|(msg_type, n, entries, context, rare)| {
+            let mut m = Message { msg_type, entries: entries.into(), ..Message::default() };
+            (m.to, m.from, m.term, m.log_term, m.index) = (n[0], n[1], n[2], n[3], n[4]);
+            (m.commit, m.commit_term, m.request_snapshot, m.reject_hint) = (n[5], n[6], n[7], n[8]);
+            (m.reject, m.context) = (n[9] > 0, context.into());
+            match rare {
+                0 => m.mut_snapshot().mut_metadata().index = 3,
+                1 => m.priority = -1,
+                2 => m.deprecated_priority = 1,
+                3 => m.unknown_fields.add_varint(40, 1),
+                _ => {}
+            }
+            m
+        })
+    }
+
+    fn ours(bytes: &Bytes) -> Option<Message> {
+        let mut message = Message::default();
+        read(bytes, bytes, &mut message).then_some(message)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2000))]
+
+        #[test]
+        fn bytes_are_the_library_s_and_so_is_what_they_mean_when_damaged(
+            message in message(),
+            damage in vec((any::<prop::sample::Index>(), any::<u8>()), 1..3),
+        ) {
+            let mut bytes = vec![7];
+            write(&mut bytes, &message);
+            prop_assert_eq!(&bytes[1..], message.write_to_bytes().unwrap());
+            prop_assert_eq!(ours(&bytes[1..].to_vec().into()), Some(message));
+            for (at, byte) in damage {
+                *at.get_mut(&mut bytes) = byte;
+            }
+            let bytes = Bytes::from(bytes).slice(1..);
+            prop_assert_eq!(ours(&bytes), Message::parse_from_carllerche_bytes(&bytes).ok());
+        }
+    }
+
+    #[test]
+    fn a_heartbeat_needs_no_library() {
+        let msg_type = MessageType::MsgHeartbeat;
+        let beat = Message { msg_type, to: 2, from: 1, term: 300, ..Message::default() };
+        let (bytes, mut read) = (Bytes::from(beat.write_to_bytes().unwrap()), Message::default());
+        assert!(is_everyday(&beat) && read_everyday(Fields(&bytes, &bytes), &mut read).is_some());
+        assert_eq!(read, beat);
+    }
+}
