@@ -15,6 +15,9 @@ compile_error!(
 
 use kernel::registry::{Boot, Builtin, Registry, Word, node};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() {
     let inside = std::env::current_dir()
         .is_ok_and(|here| here.ancestors().any(|dir| dir.join("sim/main.rs").exists()));
