@@ -20,6 +20,7 @@ use bytes::{BufMut, BytesMut};
 use host::unit::nanos;
 use host::{Class, Host, Mono, Mutex, OpenMode, Work};
 use raft_driver::rope::Numbers;
+use raft_driver::rope::Reader;
 use tokio::sync::Notify;
 
 use crate::event::GridEvent;
@@ -305,11 +306,11 @@ impl Checkpoints {
             let said = from.read_at((at * CHUNK) as u64 * PAGE, bytes).await?;
             self.memory.compare(delta.file, &said);
             let runs = || {
-                let mut done = 0;
+                let mut said = Reader::new(&said);
                 let run = |run: &[u32]| {
-                    let (from, len) = (done, run.len() as u64 * PAGE);
-                    done += len;
-                    (u64::from(run[0]) * PAGE, said.slice(from, len))
+                    let pages =
+                        said.rope(run.len() as u64 * PAGE).expect("the delta has its pages");
+                    (u64::from(run[0]) * PAGE, pages)
                 };
                 chunk.chunk_by(|a, b| a + 1 == *b).map(run).collect()
             };

@@ -9,6 +9,8 @@
 //! changed or removed. Source: the table of the report `datastreamer` (ID "Primary Key n", 1 KB of text, a
 //! random integer, a timestamp).
 
+use std::sync::LazyLock;
+
 use std::ops::RangeInclusive;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -26,7 +28,8 @@ pub const ROWS_MAX: u64 = 25_000;
 /// The most bytes of a batch.
 pub const BODY_MAX: u64 = ROWS_MAX * ROW_BYTES;
 
-static ZEROES: [u8; BODY_MAX as usize] = [0; BODY_MAX as usize];
+/// Made when they are first needed: as a constant they would be half of the program's file.
+static ZEROES: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; BODY_MAX as usize]);
 
 /// What a row's number is mixed with for each thing that hangs on it.
 const KEY: u64 = 0x6b65_7900;

@@ -51,6 +51,18 @@ impl<'a> Reader<'a> {
         Some(flat.into())
     }
 
+    /// As `take`, and nothing is ever copied.
+    pub fn rope(&mut self, n: u64) -> Option<Chunks> {
+        let (end, mut out) = (self.left.checked_sub(n)?, Chunks::new());
+        while self.left > end {
+            let part = self.rope.part(self.part).expect("as many bytes are left");
+            let step = (self.left - end).min((part.len() - self.at) as u64) as usize;
+            out.push(part.slice(self.at..self.at + step));
+            self.advance(part, step);
+        }
+        Some(out)
+    }
+
     /// As `take`, for a few bytes that are not kept.
     #[inline]
     pub fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
@@ -138,7 +150,12 @@ mod tests {
             let mut at = 0usize;
             for n in takes {
                 let few = |few: [u8; 3]| Bytes::copy_from_slice(&few);
-                match if n == 3 { reader.array().map(few) } else { reader.take(n) } {
+                let taken = match n {
+                    3 => reader.array().map(few),
+                    5.. => reader.rope(n).map(|rope| rope.to_bytes()),
+                    _ => reader.take(n),
+                };
+                match taken {
                     Some(bytes) => {
                         prop_assert_eq!(&bytes[..], &flat[at..at + n as usize]);
                         at += n as usize;

@@ -200,7 +200,7 @@ impl FaultSpec {
         let (when, mut times) = (when?, times.ok()?);
         // A line that strikes each time has a bound only if one is given.
         let key = format!("{section}.times");
-        let bound = reader.effective.iter_mut().find(|e| e.key == key && e.origin == "default");
+        let bound = reader.effective.iter_mut().rfind(|e| e.key == key && e.origin == "default");
         if let Some(bound) = bound.filter(|_| when.is_each()) {
             (bound.value, times) = ("each".to_string(), (EACH, EACH));
         }

@@ -29,6 +29,7 @@ use crate::event::RaftEvent;
 use crate::log::Mark;
 use crate::mailbox::Mailbox;
 use crate::plants::Plants;
+use crate::rope::Reader;
 
 const SNAPSHOT: Class = Class("snapshot");
 /// A large file is written in pieces, so that other writers get their turn at the device.
@@ -174,10 +175,9 @@ impl Taker {
     async fn store(&self, rope: &Chunks, tmp: &str, target: &str) -> io::Result<()> {
         let disk = self.host.disk();
         let file = disk.open(tmp, OpenMode::Fresh).await?;
-        let mut at = 0;
-        while at < rope.len() {
-            let piece = rope.slice(at, PIECE.min(rope.len() - at));
-            at += piece.len();
+        let mut reader = Reader::new(rope);
+        while reader.left() > 0 {
+            let piece = reader.rope(PIECE.min(reader.left())).expect("as much is left");
             file.append(SNAPSHOT, piece).await?;
         }
         if !self.plants.compact_before_snapshot_durable {

@@ -261,7 +261,7 @@ pub(crate) fn decode_with(
         return Err(Bad::Damaged("a header's checksum is wrong"));
     }
     let body = reader.take(u64::from(body_len)).ok_or(Bad::Damaged("a body is cut short"))?;
-    if verify && crc32fast::hash(&body) != sum {
+    if verify && host::crc::of(&body) != sum {
         return Err(Bad::Damaged("a body's checksum is wrong"));
     }
     match kind {
@@ -350,12 +350,15 @@ fn lengths(header: &[u8]) -> (u64, u64) {
 /// Up to where the segment is known to be durable, by what its records before `end` say; all of
 /// them are valid.
 pub(crate) fn known_durable(rope: &Chunks, end: u64) -> u64 {
-    let (mut at, mut known) = (0, 0);
-    while at + HEADER as u64 <= end {
-        let header = rope.slice(at, HEADER as u64).to_bytes();
+    let (mut reader, mut known) = (Reader::new(rope), 0);
+    while reader.position() + HEADER as u64 <= end {
+        let at = reader.position();
+        let Some(header) = reader.array::<HEADER>() else { break };
         known = known_before(at, &header).max(known);
         let (context, body) = lengths(&header);
-        at += HEADER as u64 + context + body;
+        if reader.rope(context + body).is_none() {
+            break;
+        }
     }
     known
 }
