@@ -21,6 +21,7 @@ mod moments;
 mod net;
 mod observed;
 mod patience;
+mod per_link;
 mod power;
 mod process;
 mod receive;

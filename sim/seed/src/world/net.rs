@@ -17,6 +17,7 @@ use host::arm::{Done, Ticket};
 use host::unit::Ratio;
 use host::{Addr, Chunks, Class, Style, TrySendError};
 
+use super::per_link::PerLink;
 use super::strain::{Slow, Trick};
 use super::{Due, Waits, World};
 use crate::Time;
@@ -60,25 +61,25 @@ pub(super) enum Parked {
 pub(crate) struct Links {
     pub(super) hosts: usize,
     pub(super) nodes: usize,
-    pub(crate) links: Vec<Link>,
-    pub(super) weather: Vec<Weather>,
+    pub(crate) links: PerLink<Link>,
+    pub(super) weather: PerLink<Weather>,
     /// The three silences: cut; holding; connections of which the way knows nothing any more.
-    pub(super) cuts: Vec<Overlaps<()>>,
-    pub(super) holds: Vec<Overlaps<()>>,
-    pub(super) forgets: Vec<Overlaps<()>>,
-    pub(super) parked: Vec<VecDeque<Parked>>,
+    pub(super) cuts: PerLink<Overlaps<()>>,
+    pub(super) holds: PerLink<Overlaps<()>>,
+    pub(super) forgets: PerLink<Overlaps<()>>,
+    pub(super) parked: PerLink<VecDeque<Parked>>,
     /// What faults do to single frames; `tricky` entries on all links.
-    pub(super) tricks: Vec<Overlaps<Trick>>,
+    pub(super) tricks: PerLink<Overlaps<Trick>>,
     pub(crate) tricky: usize,
     /// Class words that tricks name.
     pub(super) classes: Vec<String>,
     /// The latest millisecond with a frame under tricks, and how many there were in it.
-    pub(super) ordinals: Vec<(u64, u64)>,
+    pub(super) ordinals: PerLink<(u64, u64)>,
     /// Connections dialled over each link so far.
-    pub(super) dialled: Vec<u64>,
-    pub(super) slow: Vec<Overlaps<Slow>>,
+    pub(super) dialled: PerLink<u64>,
+    pub(super) slow: PerLink<Overlaps<Slow>>,
     /// How lossy, and until when.
-    pub(super) lossy: Vec<Overlaps<(Ratio, Time)>>,
+    pub(super) lossy: PerLink<Overlaps<(Ratio, Time)>>,
 }
 
 impl Links {
@@ -87,19 +88,19 @@ impl Links {
         Links {
             hosts,
             nodes,
-            links: vec![Link::new(law.clone()); count],
-            weather: (0..count).map(|_| Weather::default()).collect(),
-            cuts: vec![Overlaps::default(); count],
-            holds: vec![Overlaps::default(); count],
-            forgets: vec![Overlaps::default(); count],
-            parked: (0..count).map(|_| VecDeque::new()).collect(),
-            tricks: vec![Overlaps::default(); count],
+            links: PerLink::of(count, Link::new(law.clone())),
+            weather: PerLink::new(count),
+            cuts: PerLink::new(count),
+            holds: PerLink::new(count),
+            forgets: PerLink::new(count),
+            parked: PerLink::new(count),
+            tricks: PerLink::new(count),
             tricky: 0,
             classes: Vec::new(),
-            ordinals: vec![(0, 0); count],
-            dialled: vec![0; count],
-            slow: vec![Overlaps::default(); count],
-            lossy: vec![Overlaps::default(); count],
+            ordinals: PerLink::new(count),
+            dialled: PerLink::new(count),
+            slow: PerLink::new(count),
+            lossy: PerLink::new(count),
         }
     }
 
