@@ -160,7 +160,7 @@ impl Raft {
         data: Bytes,
     ) -> impl Future<Output = Result<Applied, ProposeError>> + Send + use<> {
         let (reply, outcome) = told();
-        let data_crc = crc32fast::hash(&data);
+        let data_crc = host::crc::of(&data);
         self.propose_with(group, context, data, data_crc, reply);
         outcome
     }

@@ -10,6 +10,8 @@
 //! document around the value (keys and numbers are in the command's header), dictionaries, streams of
 //! blocks. Source: the report `confman_insights`, insight 12; the LZ4 block format.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
 use crate::config::Encoding;
@@ -44,7 +46,7 @@ pub(crate) fn encode(encoding: Encoding, value: Bytes) -> Encoded {
     match encoding {
         Encoding::Json if !value.is_empty() => {
             let body = Bytes::from(to_text(&value));
-            let (body_crc, kept_crc) = (crc32fast::hash(&body), crc32fast::hash(&value));
+            let (body_crc, kept_crc) = (host::crc::of(&body), host::crc::of(&value));
             Encoded { form: Form::Text, body, body_crc, kept_crc }
         }
         Encoding::Lz4 if !value.is_empty() && value.len() <= LONGEST as usize => {
@@ -55,7 +57,7 @@ pub(crate) fn encode(encoding: Encoding, value: Bytes) -> Encoded {
             let raw = value.len() as u32;
             // The compressor's buffer is as long as an incompressible value would need.
             let body = Bytes::copy_from_slice(&block);
-            let crc = crc32fast::hash(&body);
+            let crc = host::crc::of(&body);
             Encoded { form: Form::Block { raw }, body, body_crc: crc, kept_crc: crc }
         }
         _ => plain(value),
@@ -63,7 +65,7 @@ pub(crate) fn encode(encoding: Encoding, value: Bytes) -> Encoded {
 }
 
 fn plain(value: Bytes) -> Encoded {
-    let crc = crc32fast::hash(&value);
+    let crc = host::crc::of(&value);
     Encoded { form: Form::Plain, body: value, body_crc: crc, kept_crc: crc }
 }
 
@@ -82,68 +84,14 @@ pub(crate) fn unpack(block: &[u8], raw: u32) -> Option<Bytes> {
     (value.len() == raw as usize).then(|| value.into())
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
-/// Stands for a letter that is none.
-const NONE: u8 = 0xff;
-
-/// What each byte stands for.
-const DIGITS: [u8; 256] = {
-    let mut out = [NONE; 256];
-    let mut at = 0;
-    while at < 64 {
-        out[ALPHABET[at] as usize] = at as u8;
-        at += 1;
-    }
-    out
-};
-
-/// Base64 as in RFC 4648, section 4, with padding.
+/// Base64 with padding, as RFC 4648 has it.
 pub(crate) fn to_text(value: &[u8]) -> Vec<u8> {
-    let mut out = vec![b'='; value.len().div_ceil(3) * 4];
-    for (three, four) in value.chunks(3).zip(out.chunks_exact_mut(4)) {
-        let at = |i: usize| u32::from(three.get(i).copied().unwrap_or(0));
-        let bits = at(0) << 16 | at(1) << 8 | at(2);
-        for (i, letter) in four.iter_mut().take(three.len() + 1).enumerate() {
-            *letter = ALPHABET[(bits >> (18 - 6 * i) & 63) as usize];
-        }
-    }
-    out
+    STANDARD.encode(value).into_bytes()
 }
 
-/// The value in a text, which must be the one that `to_text` makes of it.
+/// The value of a text; `None` unless `to_text` makes exactly this of it.
 pub(crate) fn from_text(text: &[u8]) -> Option<Bytes> {
-    if !text.len().is_multiple_of(4) {
-        return None;
-    }
-    let padding = text.iter().rev().take(2).take_while(|b| **b == b'=').count();
-    let (whole, last) = text.split_at(text.len() - if padding > 0 { 4 } else { 0 });
-    let mut out = Vec::with_capacity(text.len() / 4 * 3);
-    for four in whole.chunks_exact(4) {
-        let d = [0, 1, 2, 3].map(|i| DIGITS[four[i] as usize]);
-        if (d[0] | d[1] | d[2] | d[3]) == NONE {
-            return None;
-        }
-        let bits = d.iter().fold(0, |bits, d| bits << 6 | u32::from(*d));
-        out.extend_from_slice(&bits.to_be_bytes()[1..]);
-    }
-    if padding > 0 {
-        let mut bits = 0;
-        for letter in &last[..4 - padding] {
-            let digit = DIGITS[*letter as usize];
-            if digit == NONE {
-                return None;
-            }
-            bits = bits << 6 | u32::from(digit);
-        }
-        bits <<= 6 * padding;
-        let bytes = bits.to_be_bytes();
-        if bytes[4 - padding..].iter().any(|b| *b != 0) {
-            return None;
-        }
-        out.extend_from_slice(&bytes[1..4 - padding]);
-    }
-    Some(out.into())
+    STANDARD.decode(text).ok().map(Bytes::from)
 }
 
 #[cfg(test)]

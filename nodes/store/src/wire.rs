@@ -273,7 +273,7 @@ const SUM: usize = 4;
 fn seal(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
     let mut sum = crc32fast::Hasher::new();
     sum.update(&head[SUM..]);
-    rest.iter().for_each(|part| sum.update(part));
+    rest.iter().for_each(|part| host::crc::add(&mut sum, part));
     head[..SUM].copy_from_slice(&sum.finalize().to_le_bytes());
     let mut frame = Chunks::from(head);
     rest.iter().for_each(|part| frame.push(part.clone()));
@@ -287,7 +287,11 @@ fn unseal(frame: &Chunks) -> Option<Reader<'_>> {
     let (mut sum, mut skip) = (crc32fast::Hasher::new(), SUM);
     for part in frame.parts() {
         let here = skip.min(part.len());
-        sum.update(&part[here..]);
+        if here == 0 {
+            host::crc::add(&mut sum, part)
+        } else {
+            sum.update(&part[here..])
+        }
         skip -= here;
     }
     (sum.finalize() == expected).then_some(reader)

@@ -22,6 +22,7 @@ mod calibration;
 mod chunks;
 mod clock;
 pub mod conformance;
+pub mod crc;
 mod disk;
 pub mod doc;
 mod event;

@@ -246,6 +246,7 @@ fn on_thread(
         // Keys that are taken from the operating system before the runtime can seed them.
         let _ = RandomState::new();
     }
+    host::crc::remember();
     let seed = draws.schedule_seed(options.weave);
     let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
     runtime.add_simulator::<Plugin>();

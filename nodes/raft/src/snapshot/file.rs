@@ -179,7 +179,7 @@ fn section(rope: &Chunks) -> Result<(Read, u64), &'static str> {
     }
     let data = rope.slice(front, len);
     let mut hasher = crc32fast::Hasher::new();
-    data.parts().for_each(|part| hasher.update(part));
+    data.parts().for_each(|part| host::crc::add(&mut hasher, part));
     if hasher.finalize() != head.image_crc {
         return Err("its image's checksum is wrong");
     }

@@ -208,7 +208,7 @@ fn readable(entry: &Entry, sums: Sums) -> Result<(), Garbage> {
     }
     // 23 us per MiB: a fraction of what receiving the body costs, and it keeps damage out of the
     // log, where it would stop every boot.
-    if sums == Sums::Compared && crc32fast::hash(&entry.data) != body_crc(entry) {
+    if sums == Sums::Compared && host::crc::of(&entry.data) != body_crc(entry) {
         return Err(Garbage("a body that its checksum does not fit"));
     }
     Ok(())
