@@ -1,29 +1,42 @@
-//! The budgets, measured as CPU time of this process: idle cluster, 10,000 proposals, one Raft frame, the
-//! start-up of a seed, and the peak memory of the first storm. Figures are medians of several runs, for
-//! machines are noisy; nothing here is asserted. `cargo bench` prints the table; `cargo bench -- FILE.toml`
-//! takes another scenario for `swarm`.
+//! What seeds cost: processor time, which wobbles, beside instructions, which do not. Nothing is asserted.
+//! `USAGE` says how it is called, `rows` what is run, `instructions` how they are counted.
+//! Time is that of this process, the median of some rounds.
 
+mod instructions;
 #[allow(dead_code)]
 #[path = "../main.rs"]
 mod program;
 mod redis;
+mod rows;
+mod table;
 
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kernel::library::Library;
-use kernel::outcome::Outcome;
+use kernel::library::{Library, LoadError};
 use kernel::registry::{Claim, Registry};
 use kernel::run::{Options, leak, run};
 use kernel::scenario::Scenario;
 use rustix::time::{ClockId, clock_gettime};
 
-/// A small cluster whose load is set from outside.
-const QUIET: &str = "sim/benches/quiet.toml";
-/// Five brokers under 50,000 records a second.
-const BROKERS: &str = "sim/benches/brokers.toml";
+use rows::{ROWS, Row};
+use table::Figures;
+
+const USAGE: &str = "\
+cargo bench                  the whole table, in some minutes; instructions need valgrind
+cargo bench -- SCENARIO...   these alone, by name or file, ten seeds each
+cargo bench -- --update      the whole table, written to results/measured/bench.md
+cargo bench -- --check       a line for each of the short rows that is 3 % off that table";
+const KEPT: &str = "results/measured/bench.md";
+const PREFACE: &str = "\
+# What seeds cost
+
+Written by `cargo bench -- --update`; never edited. [The method, and the machine](speed.md).
+";
 /// A server that is not ours, and as many requests as `redis::REQUESTS`.
 const REDIS: &str = "sim/benches/redis.toml";
+const ROUNDS: usize = 5;
 /// How often everything is checked where it is asked what checking costs.
 const TIMES: usize = 3;
 
@@ -38,45 +51,66 @@ struct Bench {
 }
 
 impl Bench {
-    fn scenario(&self, name: &str, sets: &[(&str, &str)]) -> Arc<Scenario> {
-        let sets: Vec<(String, String)> =
-            sets.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
-        match self.library.load(name, &sets) {
-            Ok(scenario) => Arc::new(scenario),
-            Err(error) => panic!("{name}: {error:?}"),
-        }
+    fn scenario(&self, row: &Row<'_>) -> Result<Arc<Scenario>, String> {
+        let sets: Vec<_> = row.sets.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
+        let scenario = self.library.load(row.scenario, &sets);
+        scenario.map(Arc::new).map_err(|error| match error {
+            LoadError::Usage(why) | LoadError::Io(why) => why,
+            LoadError::Data(problems) => problems.iter().map(|p| format!("{p}\n")).collect(),
+        })
     }
 
-    /// Median CPU time of a seed, and the last outcome.
-    fn median(&self, scenario: &Arc<Scenario>, runs: u64) -> (Duration, Outcome) {
-        let mut times = Vec::new();
-        let mut last = None;
-        for seed in 0..=runs {
+    /// Runs seeds from 1 on. Their frames, syncs and polls together.
+    fn run(&self, scenario: &Arc<Scenario>, seeds: u64) -> Result<[u64; 3], String> {
+        (1..=seeds).try_fold([0; 3], |[frames, syncs, polls], seed| {
+            let outcome = run(scenario, self.registry, &Options::seed(seed))?;
+            let of = |name| outcome.measure(name).map_or(0, |measure| measure.value);
+            Ok([frames + of("frames"), syncs + of("device_syncs"), polls + outcome.polls])
+        })
+    }
+
+    /// A seed of a row, without its instructions.
+    fn timed(&self, row: &Row<'_>) -> Result<Figures, String> {
+        let scenario = self.scenario(row)?;
+        let (mut times, mut counts) = ([Duration::ZERO; ROUNDS], [0; 3]);
+        for time in &mut times {
             let before = cpu();
-            let outcome = run(scenario, self.registry, &Options::seed(seed)).expect("runs");
-            // The first run pays for pages and caches that the process then keeps.
-            if seed > 0 {
-                times.push(cpu() - before);
-            }
-            last = Some(outcome);
+            counts = self.run(&scenario, row.seeds)?;
+            *time = (cpu() - before) / row.seeds as u32;
         }
         times.sort();
-        (times[times.len() / 2], last.expect("at least one run"))
+        let counts = counts.map(|all| all / row.seeds);
+        Ok(Figures { time: times[ROUNDS / 2], instructions: None, counts })
+    }
+
+    /// Says the table of these rows. The peak of memory after the first, and why instructions are missing.
+    fn table(
+        &self,
+        (rows, named): (&[Row<'_>], &[String]),
+        say: &mut dyn FnMut(&str),
+    ) -> Result<(u64, Option<String>), String> {
+        let (mut peak, mut uncounted) = (None, None);
+        say(table::HEAD);
+        for (at, row) in rows.iter().enumerate() {
+            let figures = self.timed(row)?;
+            peak.get_or_insert_with(peak_mb);
+            let all = instructions::of(at, row.seeds, named).map_err(|why| uncounted = Some(why));
+            let instructions = all.ok().map(|all| all / row.seeds);
+            say(&table::line(row.what, row.budget, &Figures { instructions, ..figures }));
+        }
+        Ok((peak.unwrap_or(0), uncounted))
     }
 
     /// A request to a program as it is, here and there.
-    fn redis(&self, row: &dyn Fn(&str, String, &str)) {
-        let Some(real) = redis::for_real() else {
-            return row("a request to redis-server", "not here".into(), "");
-        };
-        let scenario = self.scenario(REDIS, &[]);
+    fn redis(&self) -> Result<String, String> {
+        let Some(real) = redis::for_real() else { return Ok("it is not here".into()) };
+        let scenario = self.scenario(&Row::of(REDIS, 1))?;
         let before = redis::all_processes();
-        run(&scenario, self.registry, &Options::seed(1)).expect("runs");
+        self.run(&scenario, 1)?;
         let simulated = redis::all_processes() - before;
-        row("a request to redis-server", format!("{:.1?}", simulated / redis::REQUESTS), "");
-        row("  on this machine itself", format!("{:.1?}", real / redis::REQUESTS), "");
         let ratio = simulated.as_secs_f64() / real.as_secs_f64();
-        row("  the one by the other", format!("{ratio:.1}"), "");
+        let (simulated, real) = (simulated / redis::REQUESTS, real / redis::REQUESTS);
+        Ok(format!("{simulated:.1?}, {ratio:.1} times the {real:.1?} on the machine itself"))
     }
 
     /// What all claims and all measures take of a seed, each as a share of its CPU time.
@@ -130,42 +164,80 @@ fn peak_mb() -> u64 {
     line.split_whitespace().nth(1).and_then(|kb| kb.parse::<u64>().ok()).unwrap_or(0) / 1000
 }
 
-fn main() {
+/// The lines for CI.
+fn check() -> Result<(), String> {
+    let kept = std::fs::read_to_string(KEPT).map_err(|e| format!("{KEPT}: {e}"))?;
+    for (at, row) in ROWS.iter().enumerate().filter(|(_, row)| row.watched) {
+        let each = instructions::of(at, row.seeds, &[])? / row.seeds;
+        match table::change(&kept, row.what, each) {
+            Some(change) => println!("SPEED  {change}; `cargo bench -- --update` keeps that"),
+            None => println!("as kept  {}: {} thousand instructions", row.what, each / 1000),
+        }
+    }
+    Ok(())
+}
+
+fn measure(
+    bench: &Bench,
+    (rows, named): (&[Row<'_>], &[String]),
+    update: bool,
+) -> Result<(), String> {
+    let mut page = format!("{PREFACE}\n");
+    let mut say = |line: &str| {
+        println!("{line}");
+        page += &format!("{line}\n");
+    };
+    let (peak, uncounted) = bench.table((rows, named), &mut say)?;
+    say(&format!("\n- Peak memory of `{}`: {peak} MB.", rows[0].what));
+    let whole = named.first().map_or("swarm", String::as_str);
+    let (claims, measures) = bench.shares(&bench.scenario(&Row::of(whole, 1))?, 60);
+    let (claims, measures) = (100.0 * claims, 100.0 * measures);
+    say(&format!(
+        "- Of the time of `{whole}`, checks take {claims:.1} % and measures {measures:.1} %."
+    ));
+    if named.is_empty() {
+        say(&format!("- A request to redis-server: {}.", bench.redis()?));
+    }
+    match uncounted {
+        Some(why) if update => return Err(format!("{KEPT} stays as it is: {why}")),
+        Some(why) => eprintln!("no instructions were counted: {why}"),
+        None if update => std::fs::write(KEPT, page).map_err(|e| format!("{KEPT}: {e}"))?,
+        None => {}
+    }
+    Ok(())
+}
+
+/// Those that are named, or else all.
+fn rows(named: &[String]) -> Vec<Row<'_>> {
+    match named {
+        [] => ROWS.to_vec(),
+        named => named.iter().map(|name| Row::of(name, 10)).collect(),
+    }
+}
+
+fn asked(words: &[String]) -> Result<(), String> {
     let registry = leak(program::registry());
     let bench = Bench { registry, library: Library::find(registry) };
-    let row =
-        |what: &str, value: String, budget: &str| println!("{what:<56} {value:>14}   {budget}");
-    row("", "median".into(), "budget");
-    let storm = bench.scenario("snapshot_starves_heartbeat", &[]);
-    let (time, _) = bench.median(&storm, 3);
-    row("500 entries of 1 MB on five nodes, CPU", format!("{time:.1?}"), "");
-    row("500 entries of 1 MB on five nodes, peak memory", format!("{} MB", peak_mb()), "700 MB");
-    let idle = bench.scenario(QUIET, &[("count", "1"), ("clients", "1"), ("think", "10s")]);
-    let (time, _) = bench.median(&idle, 15);
-    row("five idle nodes, 10 virtual seconds", format!("{time:.1?}"), "4 ms");
-    let (start, _) = bench.median(
-        &bench.scenario(QUIET, &[("boot", "1ms"), ("duration", "1ms"), ("settle", "1ms")]),
-        50,
-    );
-    row("start-up of a seed", format!("{start:.1?}"), "0.2 ms");
-    let (time, outcome) = bench.median(&bench.scenario(QUIET, &[]), 9);
-    row("10,000 proposals", format!("{time:.1?}"), "80 ms");
-    let frames = outcome.measure("frames").map_or(1, |m| m.value.max(1));
-    let each = time.as_nanos() as u64 / frames;
-    row("  per frame, client frames included", format!("{each} ns"), "800 ns");
-    let (time, outcome) = bench.median(&bench.scenario(BROKERS, &[]), 5);
-    row("50,000 records/s into five brokers, 10 virtual seconds", format!("{time:.1?}"), "2 s");
-    let records = outcome.measure("records_acked").map_or(1, |m| m.value.max(1));
-    let each = time.as_nanos() as u64 / records;
-    row("  per record, on three brokers' disks", format!("{each} ns"), "");
-    bench.redis(&row);
-    let name = std::env::args().skip(1).find(|word| !word.starts_with('-'));
-    let swarm = bench.scenario(name.as_deref().unwrap_or("swarm"), &[]);
-    let (time, _) = bench.median(&swarm, 30);
-    row("a seed of swarm", format!("{time:.1?}"), "11 ms");
-    let (claims, measures) = bench.shares(&swarm, 60);
-    let percent = |share: f64| format!("{:.1} %", 100.0 * share);
-    row("  of it checks", percent(claims), "");
-    row("  of it measures", percent(measures), "");
-    row("  of it both", percent(claims + measures), "10 %");
+    match words {
+        [flag, row, seeds, named @ ..] if flag == instructions::ONLY_RUN => {
+            let (row, seeds) = row.parse::<usize>().ok().zip(seeds.parse().ok()).ok_or(USAGE)?;
+            bench.run(&bench.scenario(rows(named).get(row).ok_or(USAGE)?)?, seeds).map(drop)
+        }
+        [flag] if flag == "--check" => check(),
+        [flag] if flag == "--update" => measure(&bench, (ROWS, &[]), true),
+        named if named.iter().any(|word| word.starts_with('-')) => Err(USAGE.into()),
+        named => measure(&bench, (&rows(named), named), false),
+    }
+}
+
+fn main() -> ExitCode {
+    // Cargo says `--bench` to every bench.
+    let words: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
+    asked(&words).map_or_else(
+        |why| {
+            eprintln!("{why}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
 }

@@ -1,6 +1,7 @@
 //! Tests of the whole: the built program, and clusters in this process. One test program has them all, so
 //! that what they rest on is linked once, and both cores are busy until the last one is done.
 
+mod bench_table;
 mod branches;
 mod broken;
 mod broker_loads;
