@@ -1,0 +1,72 @@
+//! The same small jobs on Wavetank and on other simulators in Rust, in one run:
+//! `cargo run --release --manifest-path sim/benches/peers/Cargo.toml`.
+//!
+//! Jobs are written once (`jobs`); each simulator gives them a machine. They take turns, and a figure is the
+//! median of the processor time of whole worlds, start and end included. A world whose client has not done all
+//! of its job ends the run. All have the same allocator and the same settings of the compiler.
+
+mod jobs;
+mod on_madsim;
+mod on_moonpool;
+mod on_turmoil;
+mod on_wavetank;
+
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+
+use jobs::Job;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Runs a job under a seed, and says how much of it the client has done.
+type Run = Box<dyn Fn(u64) -> u64>;
+/// Prepares what a simulator needs once for all seeds.
+type Prepare = fn(Job) -> Run;
+
+const SIMULATORS: [(&str, Prepare); 4] = [
+    ("Wavetank", on_wavetank::prepare),
+    ("madsim", |job| Box::new(move |seed| on_madsim::run(job, seed))),
+    ("turmoil", |job| Box::new(move |seed| on_turmoil::run(job, seed))),
+    ("moonpool", |job| Box::new(move |seed| on_moonpool::run(job, seed))),
+];
+const SEEDS: u64 = 21;
+
+fn cpu() -> Duration {
+    let t = clock_gettime(ClockId::ProcessCPUTime);
+    Duration::new(t.tv_sec as u64, t.tv_nsec as u32)
+}
+
+fn medians(job: Job) -> [Duration; 4] {
+    let runs = SIMULATORS.map(|(name, prepare)| (name, prepare(job)));
+    let mut times = [const { Vec::new() }; 4];
+    for seed in 0..SEEDS {
+        for ((name, run), times) in runs.iter().zip(&mut times) {
+            let before = cpu();
+            assert_eq!(run(seed), job.count(), "{job:?} on {name}, seed {seed}");
+            times.push(cpu() - before);
+        }
+    }
+    times.map(|mut times| {
+        times.sort();
+        times[times.len() / 2]
+    })
+}
+
+fn main() {
+    let names = SIMULATORS.map(|(name, _)| name).join(" | ");
+    println!("| | {names} | fastest other / Wavetank |\n| --- |{}", " ---: |".repeat(5));
+    for (job, what, parts) in [
+        (Job::Timers, "a timer", Job::Timers.count()),
+        (Job::RoundTrips, "a round trip", Job::RoundTrips.count()),
+        (Job::IdleTasks, "1,000 tasks that sleep for a second", 1),
+        (Job::Nothing, "start and end of five nodes", 1),
+        (Job::Pair, "1,000 puts to a primary and its backup, one crash", 1),
+    ] {
+        let times = medians(job);
+        let other = times[1..].iter().min().expect("three");
+        let cells = times.map(|time| format!("{:.2?}", time / parts as u32)).join(" | ");
+        println!("| {what} | {cells} | {:.2} |", other.as_secs_f64() / times[0].as_secs_f64());
+    }
+}
