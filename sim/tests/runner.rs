@@ -64,6 +64,19 @@ fn sound() -> &'static BTreeMap<u64, Value> {
     })
 }
 
+/// The program itself, for its allocator is not the example's.
+#[test]
+fn the_least_memory_does_for_small_seeds_and_ends_large_ones() {
+    let classes = |scenario: &str, seeds: &str| {
+        let out = scratch(&format!("runner-least-{scenario}")).display().to_string();
+        let line = ["sweep", scenario, "--seeds", seeds, "--memory=64MiB", "--out", &out];
+        let run = swept(&crate::program::wavetank(&[&line[..], &["--format", "json"]].concat()));
+        run.seeds.into_values().map(|mut seed| seed["class"].take()).collect::<Vec<_>>()
+    };
+    assert_eq!(classes("swarm", "0..8"), [const { Value::Null }; 8]);
+    assert_eq!(classes("interval_bloats_json_log", "0..1"), ["memory"]);
+}
+
 #[test]
 fn what_a_seed_does_to_its_process_costs_that_seed() {
     let ways: [(&str, &str, &str, &[&str]); 5] = [

@@ -71,6 +71,8 @@ impl Process {
             |text: String| Failure { code: exit::IO, text: format!("worker process: {text}") };
         let mut command = Command::new("/proc/self/exe");
         command.arg0("worker").args(&launch.arguments).process_group(0);
+        // Else the allocator maps a writable gigabyte at once, which counts against the worker's limit.
+        command.env("MIMALLOC_ARENA_EAGER_COMMIT", "0");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|e| failure(e.to_string()))?;
         let stdin = child.stdin.take().expect("piped");

@@ -29,6 +29,10 @@ use crate::ledger::{contents, seal};
 use crate::session::{Failure, Session};
 use crate::terminal::out;
 
+/// The system's limit also counts what is mapped and never touched: pages that the allocator has begun for
+/// each size, and blocks of zeroes. So much is allowed for that.
+const UNTOUCHED: u64 = 64 << 20;
+
 /// `worker`.
 #[derive(Debug, Args)]
 pub struct Worker {
@@ -184,7 +188,7 @@ pub fn limit(memory: Size) -> Result<(), Failure> {
         setrlimit(resource, Rlimit { current: most, maximum: most }).map_err(failure)
     };
     set(Resource::Core, 0)?;
-    set(Resource::Data, memory.0)
+    set(Resource::Data, memory.0.saturating_add(UNTOUCHED))
 }
 
 #[cfg(test)]
