@@ -33,6 +33,7 @@ const PREFACE: &str = "\
 # What seeds cost
 
 Written by `cargo bench -- --update`; never edited. [The method, and the machine](speed.md).
+The last three columns are all instructions of the seed, divided by its frames, its syncs and its polls.
 ";
 /// A server that is not ours, and as many requests as `redis::REQUESTS`.
 const REDIS: &str = "sim/benches/redis.toml";
@@ -102,8 +103,11 @@ impl Bench {
     }
 
     /// A request to a program as it is, here and there.
-    fn redis(&self) -> Result<String, String> {
-        let Some(real) = redis::for_real() else { return Ok("it is not here".into()) };
+    fn redis(&self, needed: bool) -> Result<String, String> {
+        let Some(real) = redis::for_real() else {
+            let refusal = format!("{KEPT} stays as it is: there is no redis-server");
+            return if needed { Err(refusal) } else { Ok("it is not here".into()) };
+        };
         let scenario = self.scenario(&Row::of(REDIS, 1))?;
         let before = redis::all_processes();
         self.run(&scenario, 1)?;
@@ -196,7 +200,7 @@ fn measure(
         "- Of the time of `{whole}`, checks take {claims:.1} % and measures {measures:.1} %."
     ));
     if named.is_empty() {
-        say(&format!("- A request to redis-server: {}.", bench.redis()?));
+        say(&format!("- A request to redis-server: {}.", bench.redis(update)?));
     }
     match uncounted {
         Some(why) if update => return Err(format!("{KEPT} stays as it is: {why}")),

@@ -11,7 +11,7 @@ use crc32fast::Hasher;
 
 /// Shorter ones are summed sooner than found.
 const SHORTEST: usize = 8 << 10;
-/// What is kept alive at most.
+/// What is remembered at most. A slice keeps alive what it is a slice of, until it is forgotten.
 const KEPT_BYTES: usize = 32 << 20;
 
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! The executor: gives turns to the engine and to tasks, and lets virtual time pass. It runs within one poll
 //! of madsim's main future, and keeps madsim's rules, by madsim's own generator: who goes next is drawn among
 //! those that are ready, a turn takes 50 to 100 ns, and when nobody is ready the clock jumps to 50 ns after
-//! the engine's alarm. madsim's queue and timer would give the same run, for a fifth more of its time.
+//! the engine's alarm.
 //!
 //! The clocks of the standard library, which madsim answers and no node may read, follow in steps of a
 //! millisecond. Left out: tasks that are spawned on madsim itself get no turn.

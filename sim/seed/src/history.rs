@@ -19,7 +19,7 @@ use crate::world::{Said, World};
 
 /// Trace lines kept at most: the last ones, and those before them that belong to a story.
 const LINES_MAX: usize = 200_000;
-/// So many words of events stay where they are in the search for who hears of them.
+/// A word that is found behind so many others, in the search for who hears of it, moves halfway up.
 const FREQUENT: usize = 4;
 /// Bytes of a trace line besides its text.
 const LINE_BYTES: u64 = 128;

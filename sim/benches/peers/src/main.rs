@@ -1,5 +1,5 @@
 //! The same small jobs on Wavetank and on other simulators in Rust, in one run:
-//! `cargo run --release --manifest-path sim/benches/peers/Cargo.toml`.
+//! `cargo run --release --manifest-path sim/benches/peers/Cargo.toml --target-dir target/peers`.
 //!
 //! Jobs are written once (`jobs`); each simulator gives them a machine. They take turns, and a figure is the
 //! median of the processor time of whole worlds, start and end included. A world whose client has not done all
