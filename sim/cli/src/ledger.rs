@@ -9,7 +9,8 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -19,7 +20,7 @@ use kernel::run::Options;
 use kernel::scenario::Scenario;
 use serde_json::{Value, json};
 
-use crate::session::{Failure, write_whole};
+use crate::session::{Failure, write_whole, write_whole_by};
 
 /// The format that is written, and the latest that is read.
 const SCHEMA: u64 = 2;
@@ -135,10 +136,20 @@ impl Ledger {
         write_whole(&self.path, &whole(lines))
     }
 
-    /// Puts the lines into the order of their seeds, if they are not.
+    /// Puts the lines into the order of their seeds, if they are not. One of them is in memory at a time.
     pub fn tidy(&mut self) -> Result<(), Failure> {
-        let bytes = read(&self.path)?.unwrap_or_default();
-        self.settle(&whole(&parse(&bytes).0))
+        let failure = |e| Failure::io(&self.path, &e);
+        let file = File::open(&self.path).map_err(failure)?;
+        let (places, is_tidy) = places(&file).map_err(failure)?;
+        if is_tidy {
+            return Ok(());
+        }
+        write_whole_by(&self.path, |out| {
+            places.into_values().try_for_each(|(at, len)| {
+                let mut line = vec![0; len];
+                file.read_exact_at(&mut line, at).and_then(|()| out.write_all(&line))
+            })
+        })
     }
 
     /// Leaves this text, if it is not what is there.
@@ -146,6 +157,23 @@ impl Ledger {
         let there = read(&self.path)?.unwrap_or_default();
         if text.as_bytes() == there { Ok(()) } else { write_whole(&self.path, text) }
     }
+}
+
+/// Where a line begins, and its length.
+type Place = (u64, usize);
+
+/// Where the last whole line of each seed lies, and whether the file is just these, in order.
+fn places(file: &File) -> io::Result<(BTreeMap<u64, Place>, bool)> {
+    let (mut reader, mut line) = (BufReader::new(file), Vec::new());
+    let (mut places, mut at, mut is_tidy) = (BTreeMap::new(), 0, true);
+    while reader.read_until(b'\n', &mut line)? > 0 {
+        let seed = whole_lines(&line, |(seed, _)| Some(seed)).0.pop();
+        is_tidy &= seed > places.keys().next_back().copied();
+        places.extend(seed.map(|seed| (seed, (at, line.len()))));
+        at += line.len() as u64;
+        line.clear();
+    }
+    Ok((places, is_tidy))
 }
 
 /// Keeps others out of a folder for as long as the file lives.
@@ -367,6 +395,21 @@ mod tests {
         fs::remove_dir_all(&dir).unwrap();
         assert_eq!(Ledger::open(&dir, &one, Foreign::Demand).err().unwrap().code, exit::DATA);
         assert!(!dir.exists(), "a folder that is not there is not made");
+    }
+
+    #[test]
+    fn tidying_leaves_each_whole_line_once_and_in_order() {
+        let dir = std::env::temp_dir().join(format!("wavetank-tidy-{}", std::process::id()));
+        let mut ledger = Ledger::open(&dir, &json!({}), Foreign::Refuse).unwrap().ledger;
+        let [a, b, c] = [0, 1, 2].map(|seed| seal(&sample(3)[&seed]));
+        let (a, b, c) = (a.as_str(), b.as_str(), c.as_str());
+        for lines in [&[a, b, c][..], &[c, a, b], &[a, b, b, c], &["?\n", a, b, c], &[a, b, c, "{"]]
+        {
+            fs::write(&ledger.path, lines.concat()).unwrap();
+            ledger.tidy().unwrap();
+            assert_eq!(fs::read_to_string(&ledger.path).unwrap(), [a, b, c].concat(), "{lines:?}");
+        }
+        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! usage with the nearest word, and not the failure of ten thousand seeds.
 
 use std::fs;
-use std::io::Read;
+use std::io::{BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -211,14 +211,26 @@ pub fn worst(codes: impl IntoIterator<Item = i32>) -> i32 {
 /// Writes a file so that nobody ever sees half of it. What a link stands for is written and not the link,
 /// and what is no file, a device or a pipe, is written to and not replaced.
 pub fn write_whole(path: &Path, text: &str) -> Result<(), Failure> {
+    write_whole_by(path, |file| file.write_all(text.as_bytes()))
+}
+
+/// The same for what is written piece by piece.
+pub fn write_whole_by(
+    path: &Path,
+    write: impl FnOnce(&mut dyn Write) -> std::io::Result<()>,
+) -> Result<(), Failure> {
     let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
+    let write_to = |path: &Path| {
+        let mut file = BufWriter::new(fs::File::create(path)?);
+        write(&mut file).and_then(|()| file.flush())
+    };
     if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
-        return fs::write(path, text).map_err(|e| Failure::io(path, &e));
+        return write_to(path).map_err(|e| Failure::io(path, &e));
     }
     let mut name = path.as_os_str().to_os_string();
     name.push(format!(".{}.tmp", std::process::id()));
     let partial = PathBuf::from(name);
-    let written = fs::write(&partial, text).and_then(|()| fs::rename(&partial, path));
+    let written = write_to(&partial).and_then(|()| fs::rename(&partial, path));
     written.map_err(|e| {
         let _ = fs::remove_file(&partial);
         Failure::io(path, &e)
