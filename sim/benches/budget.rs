@@ -24,7 +24,7 @@ use rows::{ROWS, Row};
 use table::Figures;
 
 const USAGE: &str = "\
-cargo bench                  the whole table, in some minutes; instructions need valgrind
+cargo bench                  the whole table, in ten minutes; instructions need valgrind
 cargo bench -- SCENARIO...   these alone, by name or file, ten seeds each
 cargo bench -- --update      the whole table, written to results/measured/bench.md
 cargo bench -- --check       a line for each of the short rows that is 3 % off that table";
