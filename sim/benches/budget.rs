@@ -10,6 +10,7 @@ mod redis;
 mod rows;
 mod table;
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,7 @@ use table::Figures;
 
 const USAGE: &str = "\
 cargo bench                  the whole table, in ten minutes; instructions need valgrind
-cargo bench -- SCENARIO...   these alone, by name or file, ten seeds each
+cargo bench -- SCENARIO...   these alone, by name or file: under the seeds of their kept row, else ten
 cargo bench -- --update      the whole table, written to results/measured/bench.md
 cargo bench -- --check       a line for each of the short rows that is 3 % off that table";
 const KEPT: &str = "results/measured/bench.md";
@@ -91,6 +92,7 @@ impl Bench {
         say: &mut dyn FnMut(&str),
     ) -> Result<(u64, Option<String>), String> {
         let (mut peak, mut uncounted) = (None, None);
+        rows.iter().try_for_each(|row| self.scenario(row).map(drop))?;
         say(table::HEAD);
         for (at, row) in rows.iter().enumerate() {
             let figures = self.timed(row)?;
@@ -193,13 +195,12 @@ fn measure(
     };
     let (peak, uncounted) = bench.table((rows, named), &mut say)?;
     say(&format!("\n- Peak memory of `{}`: {peak} MB.", rows[0].what));
-    let whole = named.first().map_or("swarm", String::as_str);
-    let (claims, measures) = bench.shares(&bench.scenario(&Row::of(whole, 1))?, 60);
-    let (claims, measures) = (100.0 * claims, 100.0 * measures);
-    say(&format!(
-        "- Of the time of `{whole}`, checks take {claims:.1} % and measures {measures:.1} %."
-    ));
     if named.is_empty() {
+        let (claims, measures) = bench.shares(&bench.scenario(&Row::of("swarm", 1))?, 60);
+        let (claims, measures) = (100.0 * claims, 100.0 * measures);
+        say(&format!(
+            "- Of the time of `swarm`, checks take {claims:.1} % and measures {measures:.1} %."
+        ));
         say(&format!("- A request to redis-server: {}.", bench.redis(update)?));
     }
     match uncounted {
@@ -213,9 +214,20 @@ fn measure(
 
 /// Those that are named, or else all.
 fn rows(named: &[String]) -> Vec<Row<'_>> {
+    let kept = |name| ROWS.iter().copied().find(|row| row.what == name);
     match named {
         [] => ROWS.to_vec(),
-        named => named.iter().map(|name| Row::of(name, 10)).collect(),
+        named => named.iter().map(|name| kept(name).unwrap_or(Row::of(name, 10))).collect(),
+    }
+}
+
+/// Cargo starts a bench in the project's folder; a file is looked for where the command was typed.
+fn placed(word: String) -> String {
+    match std::env::var_os("PWD").filter(|_| word.to_lowercase().ends_with(".toml")) {
+        Some(typed) if std::env::current_dir().is_ok_and(|here| here != typed) => {
+            Path::new(&typed).join(word).display().to_string()
+        }
+        _ => word,
     }
 }
 
@@ -229,14 +241,21 @@ fn asked(words: &[String]) -> Result<(), String> {
         }
         [flag] if flag == "--check" => check(),
         [flag] if flag == "--update" => measure(&bench, (ROWS, &[]), true),
-        named if named.iter().any(|word| word.starts_with('-')) => Err(USAGE.into()),
-        named => measure(&bench, (&rows(named), named), false),
+        [flag] if flag == "--help" || flag == "-h" => {
+            println!("{USAGE}");
+            Ok(())
+        }
+        named => match named.iter().find(|word| word.starts_with('-')) {
+            Some(flag) => Err(format!("`{flag}` is not wanted here; there are\n{USAGE}")),
+            None => measure(&bench, (&rows(named), named), false),
+        },
     }
 }
 
 fn main() -> ExitCode {
     // Cargo says `--bench` to every bench.
-    let words: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
+    let words: Vec<String> =
+        std::env::args().skip(1).filter(|word| word != "--bench").map(placed).collect();
     asked(&words).map_or_else(
         |why| {
             eprintln!("{why}");

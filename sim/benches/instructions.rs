@@ -19,7 +19,7 @@ fn count(row: usize, seeds: u64, words: &[String]) -> Result<u64, String> {
         .args([ONLY_RUN, &row.to_string(), &seeds.to_string()])
         .args(words)
         .output()
-        .map_err(|e| format!("valgrind: {e}"))?;
+        .map_err(|e| format!("valgrind, which counts instructions, cannot be started: {e}"))?;
     let said = String::from_utf8_lossy(&output.stderr);
     let refs = said.lines().find_map(|line| line.split_once(" refs:"));
     let refs = refs.and_then(|(_, number)| number.trim().replace(',', "").parse().ok());
