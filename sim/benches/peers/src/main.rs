@@ -2,8 +2,8 @@
 //! `cargo run --release --manifest-path sim/benches/peers/Cargo.toml --target-dir target/peers`.
 //!
 //! Jobs are written once (`jobs`); each simulator gives them a machine. They take turns, and a figure is the
-//! median of the processor time of whole worlds, start and end included. A world whose client has not done all
-//! of its job ends the run. All have the same allocator and the same settings of the compiler.
+//! median of the processor time of whole worlds, start and end included. A world whose client has not done
+//! all of its job ends the run. All have the same allocator and the same settings of the compiler.
 
 mod jobs;
 mod on_madsim;
