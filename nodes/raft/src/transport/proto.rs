@@ -1,5 +1,5 @@
 //! Raft's messages in protobuf's form, the very bytes that the library writes. The everyday ones, without a
-//! snapshot or a field that we do not know, are written and read here in a fifth of its instructions;
+//! snapshot or a field that we do not know, are written and read here, without its streams;
 //! whatever else there is, also what is no message at all, goes to the library.
 //!
 //! Numbers and order of the fields: `eraftpb.proto` of raft-proto 0.7.
