@@ -3,8 +3,9 @@
 //! `sim/examples/programs`.
 
 use std::fs;
+use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::program::{scratch, wavetank};
@@ -13,6 +14,24 @@ use crate::program::{scratch, wavetank};
 fn conform() -> PathBuf {
     let tests = std::env::current_exe().unwrap();
     tests.parent().and_then(|deps| deps.parent()).unwrap().join("examples/conform")
+}
+
+/// Whether an optional tool works, judged by running `probe`. If it does not, the caller returns
+/// early and this prints why. Under `.ci/run`, which sets `CI_REQUIRE_TOOLS`, it panics instead.
+fn tool_works(probe: &[&str]) -> bool {
+    let error = match Command::new(probe[0]).args(&probe[1..]).output() {
+        Ok(output) if output.status.success() => return true,
+        Ok(output) => format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)),
+        Err(error) => error.to_string(),
+    };
+    let reason = format!("`{}` failed: {}", probe.join(" "), error.trim());
+    assert!(std::env::var_os("CI_REQUIRE_TOOLS").is_none(), "CI needs {}, but {reason}", probe[0]);
+    // The test harness captures `eprintln!` and discards it when the test passes.
+    let thread = std::thread::current();
+    let test = thread.name().unwrap_or("a test");
+    let line = format!("SKIPPED  {test}: {reason}\n");
+    std::io::stderr().write_all(line.as_bytes()).unwrap();
+    false
 }
 
 /// A scenario of one host that idles, and one client that runs a command once.
@@ -69,6 +88,9 @@ fn a_simulated_host_answers_as_this_machine_does() {
 
 #[test]
 fn what_programs_seldom_ask_is_answered_as_here() {
+    if !tool_works(&["python3", "--version"]) {
+        return;
+    }
     let asks = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/examples/conform/asks.py");
     answers_as_here("asks", &["python3", asks], 56);
 }
@@ -117,6 +139,9 @@ fn a_seed_repeats_whatever_a_program_draws() {
 
 #[test]
 fn a_call_without_an_answer_is_no_pass() {
+    if !tool_works(&["python3", "--version"]) {
+        return;
+    }
     // `quotactl`, which no host has.
     let call = "import ctypes; ctypes.CDLL(None).syscall(179, 0, 0, 0, 0)";
     let path = scenario("unanswered", &format!("python3 -c '{call}'"), "");
@@ -158,40 +183,62 @@ fn what_can_not_run_is_refused_before_it_starts() {
     }
 }
 
-/// What the kernel was asked for while a command ran: each call with who made it.
-fn kernel_trace(folder: &std::path::Path, command: &[&str]) -> Option<Vec<(String, String)>> {
-    let trace = folder.join("trace");
-    let mut perf = Command::new("perf");
-    perf.args(["trace", "--output"]).arg(&trace).args(command);
-    let ran = perf.output().ok().filter(|ran| ran.status.success())?;
-    assert!(String::from_utf8_lossy(&ran.stdout).contains("PASS"), "{ran:?}");
-    let text = String::from_utf8_lossy(&fs::read(trace).ok()?).into_owned();
+/// The ring buffer holds a whole trace, so a busy machine does not drop events.
+const PERF_TRACE: [&str; 4] = ["perf", "trace", "--mmap-pages", "16M"];
+
+/// Runs `command` in `directory` under `perf trace`. Returns its stdout, and each syscall with the
+/// name of the thread that made it.
+fn kernel_trace(directory: &Path, command: &[&str]) -> (String, Vec<(String, String)>) {
+    let trace = directory.join("trace");
+    let mut perf = Command::new(PERF_TRACE[0]);
+    perf.args(&PERF_TRACE[1..]).arg("--output").arg(&trace).args(command).current_dir(directory);
+    let output = perf.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8_lossy(&fs::read(&trace).unwrap()).into_owned();
+    assert!(!text.contains("LOST "), "perf dropped events: {trace:?}");
     // `0.123 ( 0.004 ms): conform/77 openat(dfd: CWD, filename: 0x1, flags: RDONLY) = 3`
     let calls = text.lines().filter_map(|line| {
-        let (who, call) = line.split_once("): ")?.1.split_once('/')?;
-        Some((who.to_string(), call.split_once(' ')?.1.to_string()))
+        let (thread, call) = line.split_once("): ")?.1.split_once('/')?;
+        Some((thread.to_string(), call.split_once(' ')?.1.to_string()))
     });
-    Some(calls.collect())
+    (String::from_utf8_lossy(&output.stdout).into_owned(), calls.collect())
+}
+
+fn uses_socket(call: &str) -> bool {
+    let names = ["socket(", "connect(", "bind(", "listen(", "accept4(", "sendto(", "sendmsg("];
+    names.iter().any(|name| call.starts_with(name))
+}
+
+fn modifies_file(call: &str) -> bool {
+    let names = ["write", "pwrite", "unlink", "rename", "mkdir", "ftruncate", "link"];
+    let flags = ["flags: CREAT", "|CREAT", "WRONLY"];
+    names.iter().any(|name| call.starts_with(name)) || flags.iter().any(|flag| call.contains(flag))
 }
 
 #[test]
 fn the_kernel_is_asked_for_no_socket_and_no_file_that_is_written() {
-    let path = scenario("traced", &conform().display().to_string(), "");
+    if !tool_works(&[&PERF_TRACE[..], &["true"]].concat()) {
+        return;
+    }
+    let program = conform().display().to_string();
+
+    // Positive control: outside the simulator, the trace must show both kinds of syscall.
+    let (_, native) = kernel_trace(&scratch("trace_native"), &[&program]);
+    assert!(native.iter().any(|(_, call)| uses_socket(call)), "perf traced no socket syscall");
+    assert!(native.iter().any(|(_, call)| modifies_file(call)), "perf traced no file change");
+
+    let path = scenario("traced", &program, "");
     let tank = env!("CARGO_BIN_EXE_wavetank");
-    let Some(calls) = kernel_trace(&scratch("trace"), &[tank, "run", &path, "--seed", "1"]) else {
-        return println!("`perf trace` does not work here: nothing was looked at");
-    };
-    let simulator = |who: &str| who.starts_with("wavetank") || who.starts_with("seed ");
-    assert!(calls.iter().any(|(who, call)| !simulator(who) && call.starts_with("mmap(")));
-    let sockets = ["socket(", "connect(", "bind(", "listen(", "accept4(", "sendto(", "sendmsg("];
-    let reaches = calls.iter().filter(|(who, call)| {
-        let makes = |names: &[&str]| names.iter().any(|name| call.starts_with(name));
-        // The program opened, wrote, renamed and removed many files: on its own host.
-        let changes = makes(&["write", "pwrite", "unlink", "rename", "mkdir", "ftruncate", "link"])
-            || call.contains("flags: CREAT")
-            || call.contains("|CREAT")
-            || call.contains("WRONLY");
-        makes(&sockets) || !simulator(who) && changes
-    });
-    assert_eq!(reaches.collect::<Vec<_>>(), [] as [&(String, String); 0]);
+    let (stdout, calls) = kernel_trace(&scratch("trace"), &[tank, "run", &path, "--seed", "1"]);
+    assert!(stdout.contains("PASS"), "{stdout}");
+    let simulator = |thread: &str| thread.starts_with("wavetank") || thread.starts_with("seed ");
+    assert!(
+        calls.iter().any(|(thread, call)| !simulator(thread) && call.starts_with("mmap(")),
+        "perf traced no syscall of the simulated program"
+    );
+    // The program opened, wrote, renamed and removed many files, all on its simulated host.
+    let escaped = calls
+        .iter()
+        .filter(|(thread, call)| uses_socket(call) || !simulator(thread) && modifies_file(call));
+    assert_eq!(escaped.collect::<Vec<_>>(), [] as [&(String, String); 0]);
 }
