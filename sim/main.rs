@@ -8,7 +8,7 @@
 #[cfg(not(madsim))]
 compile_error!(
     "the simulator runs on madsim, which has to be asked for. To install it, type\n\n    \
-     RUSTFLAGS='--cfg madsim --cfg tokio_unstable' cargo install --locked --git URL wavetank\n\n\
+     RUSTFLAGS='--cfg madsim' cargo install --locked --git URL wavetank\n\n\
      In the project's folder .cargo/config.toml asks for it, unless RUSTFLAGS are set in the environment; \
      the real program is `cargo real`."
 );

@@ -1,7 +1,7 @@
 //! A user's own program with a node of its own that is not deterministic, on demand.
 //!
-//! Each plant leaks one thing that a seed does not decide: the order of a HashMap, the choice of an unbiased
-//! `select!`, a heap address, a static that outlives a seed. `verify` must find all four. It also shows how
+//! Each plant leaks one thing that a seed does not decide: the order of a HashMap, a heap address, a
+//! static that outlives a seed. `verify` must find all three. It also shows how
 //! little a foreign program needs: a registry with its node, and the command line of the tool.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
@@ -17,7 +17,6 @@ use kernel::workload::{Client, ClientFuture, Load, Workload};
 
 const PLANTS: &[(&str, &str)] = &[
     ("leak_hashmap", "the first key of a HashMap decides"),
-    ("leak_select", "an unbiased select! decides"),
     ("leak_address", "a heap address decides"),
     ("leak_static", "a counter that outlives the seed decides"),
 ];
@@ -46,9 +45,6 @@ async fn decide(host: &Host) -> u64 {
     if host.planted(Plant("leak_hashmap")) {
         let map: HashMap<u64, ()> = (0..16).map(|k| (k, ())).collect();
         return map.keys().next().copied().unwrap_or(0);
-    }
-    if host.planted(Plant("leak_select")) {
-        return tokio_real::select! { () = async {} => 1, () = async {} => 2 };
     }
     if host.planted(Plant("leak_address")) {
         let boxed = Box::new([0u8; 4096]);

@@ -23,7 +23,7 @@ fn a_deterministic_node_verifies() {
 
 #[test]
 fn every_leak_is_found() {
-    for plant in ["leak_hashmap", "leak_select", "leak_address", "leak_static"] {
+    for plant in ["leak_hashmap", "leak_address", "leak_static"] {
         let output = leaky(&["--plant", plant]);
         let text = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(4), "{plant}: {output:?}");

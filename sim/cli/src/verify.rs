@@ -50,6 +50,13 @@ pub fn verify(session: &Session, args: &Verify) -> Result<i32, Failure> {
     Ok(worst(codes))
 }
 
+/// A possible cause of every difference, in a build that cannot seed tokio.
+const UNSEEDED_TOKIO: &str = if cfg!(tokio_unstable) {
+    ""
+} else {
+    "if the node uses `tokio::select!` or `watch`, build it with `--cfg tokio_unstable`, which seeds them\n"
+};
+
 impl Case<'_> {
     /// The first run, and how another differs from it.
     fn compare(&self) -> Result<(Outcome, Option<String>), Failure> {
@@ -70,7 +77,7 @@ impl Case<'_> {
         } else {
             None
         };
-        Ok((first, difference))
+        Ok((first, difference.map(|text| text + UNSEEDED_TOKIO)))
     }
 
     fn canaries(&self, a: &Outcome, b: &Outcome) -> String {

@@ -1,6 +1,6 @@
 //! A run in a process of its own, for `verify`: nobody types this. What surrounds the run is as different as
 //! it can be while the seed stays: the heap is laid out otherwise, other seeds ran before in this process,
-//! and the kernel changes hash keys, the shell's seed and, for nodes that do not record it, the day on the
+//! and the kernel changes hash keys and, for nodes that do not record it, the day on the
 //! wall clock (`Options`). What the run left goes to stdout as one JSON object, for the parent to compare.
 
 use kernel::digest::Entry;

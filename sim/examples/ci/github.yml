@@ -36,7 +36,7 @@ jobs:
       - name: Build
         if: steps.program.outputs.cache-hit != 'true'
         env:
-          RUSTFLAGS: --cfg madsim --cfg tokio_unstable
+          RUSTFLAGS: --cfg madsim
         run: |
           rustup toolchain install 1.95.0 --profile minimal
           cargo +1.95.0 install --locked --git "$WAVETANK_URL" --rev "$WAVETANK_REV" --root tool wavetank

@@ -8,6 +8,7 @@
 
 mod acts;
 mod phases;
+mod stall;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,16 +20,19 @@ use crate::Time;
 use crate::backend::SimBackend;
 use crate::branch::Branch;
 use crate::event::KernelEvent;
+use crate::executor::unsupported;
 use crate::fault::Fault;
 use crate::observe::Audience;
 use crate::outcome::{Class, Violation};
+use crate::panics::contained;
 use crate::plan::{Drawn, Fired, Mask};
 use crate::profile::Profile;
 use crate::registry::{Boot, Params};
 use crate::shared::Shared;
-use crate::task::{contained, spawn};
+use crate::task::spawn;
 use crate::workload::Load;
 use crate::world::{Due, Sight, World};
+use stall::Stall;
 
 /// How often the claims that must come about are asked whether they have.
 const ASK_EVERY_NS: Time = 50_000_000;
@@ -93,6 +97,8 @@ pub(crate) struct Report {
     pub sight: Option<Sight>,
     /// What turned out to be wrong with the scenario; there is no verdict then.
     pub misfit: Option<String>,
+    /// The first time that clients waited and nothing was scheduled.
+    pub stall: Option<Stall>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -205,6 +211,10 @@ impl Engine {
             Due::Writeback(host) => world().writeback(host),
             Due::Boot { host } => self.boot(host),
             Due::Exited { host, boot, error } => world().exited(host, boot, error),
+            Due::Panicked { host, text, .. } if unsupported::is_reported_by(&text) => {
+                let name = world().hosts[host].name.clone();
+                self.give_up(format!("{name}: {text}"));
+            }
             Due::Panicked { host, boot, text } => world().panicked(host, boot, text),
             Due::Fire { line, there } => self.fire(at, line, there),
             Due::FaultAgain { line, number } => self.again(at, line, number),
@@ -235,6 +245,7 @@ impl Engine {
             if world.outbox.is_empty() && world.graveyard.is_empty() {
                 return;
             }
+            world.lifecycle_changed |= !world.graveyard.is_empty();
             (std::mem::take(&mut world.outbox), std::mem::take(&mut world.graveyard))
         };
         for (host, fact) in facts {
@@ -258,6 +269,7 @@ impl Engine {
             machine.live = true;
             let (boot, name, changes) =
                 (machine.boot, machine.name.clone(), machine.changes.clone());
+            world.lifecycle_changed = true;
             let me = if host < world.nodes { host as u64 + 1 } else { 0 };
             (boot, name, Members { me, ..world.members.clone() }, changes)
         };
@@ -270,9 +282,10 @@ impl Engine {
         };
         self.shared.emit(&mut self.shared.world(), host, &KernelEvent::Booted { boot });
         let backend = SimBackend::new(self.shared, host, boot, name);
-        let node = start(Host::new(Arc::new(backend)), members);
         let shared = self.shared;
         let root = async move {
+            // Called inside the task, so that what it spawns on madsim belongs to this host.
+            let node = start(Host::new(Arc::new(backend)), members);
             let error = node.await.err().map(|e| e.to_string());
             let mut world = shared.world();
             let now = world.now();
@@ -325,8 +338,8 @@ impl Engine {
         } else if world.nothing_to_come() && self.active.is_empty() && world.clients_left > 0 {
             match self.idle_since {
                 Some((since, before)) if before == polls && now >= since + STIRS_WITHIN_NS => {
-                    let waiters = world.waiters().join("; ");
-                    trouble = Some((Class::Deadlock, format!("nothing is to come: {waiters}")));
+                    let record = || Stall::record(&world, &shared.history(), self.report.class);
+                    self.report.stall.get_or_insert_with(record);
                 }
                 Some((_, before)) if before == polls => {}
                 _ => {

@@ -1,52 +1,83 @@
-//! The executor: gives turns to the engine and to tasks, and lets virtual time pass. It runs within one poll
-//! of madsim's main future, and keeps madsim's rules, by madsim's own generator: who goes next is drawn among
-//! those that are ready, a turn takes 50 to 100 ns, and when nobody is ready the clock jumps to 50 ns after
-//! the engine's alarm.
+//! The executor: gives turns to the engine and to host tasks, and advances virtual time. It follows madsim's
+//! rules: the next runner is sampled among those that are ready, a turn takes 50 to 100 ns, and when none is
+//! ready the clock jumps to 50 ns after the next timer.
 //!
-//! The clocks of the standard library, which madsim answers and no node may read, follow in steps of a
-//! millisecond. Left out: tasks that are spawned on madsim itself get no turn.
+//! madsim attributes a spawned task to the madsim node that is running, and switching nodes costs a pass
+//! through its executor. So a run has two modes:
+//!
+//! - It starts in `direct` mode, where a single madsim task takes every turn.
+//! - The first `madsim::task::spawn` moves it to `per_host` mode, where each host is a madsim node, which is
+//!   paused and killed with the host.
+//!
+//! `clock` keeps madsim's clock equal to the world's, and `unsupported` disables madsim's network and files.
 
-use std::time::Duration;
+mod clock;
+mod direct;
+mod per_host;
+pub(crate) mod unsupported;
 
-use madsim::rand::{Rng, thread_rng};
-use madsim::time::TimeHandle;
+use madsim::runtime::{NodeHandle, Runtime};
 
-use crate::Time;
+pub(crate) use clock::MadsimClock;
+
 use crate::engine::{Engine, Report};
-use crate::ready::{READY, Ready, Runner};
+use crate::history::History;
+use crate::panics::contained;
+use crate::ready::{READY, Runner};
 use crate::shared::Shared;
 use crate::task;
+use crate::world::World;
 
-const TURN_NS: std::ops::Range<Time> = 50..100;
-const AFTER_ALARM_NS: Time = 50;
-const STD_CLOCK_STEP_NS: Time = 1_000_000;
-
-/// Runs until the engine has its report.
-pub(crate) fn run(shared: Shared, mut engine: Engine) -> Report {
-    let (mut rng, std_clock) = (thread_rng(), TimeHandle::current());
-    let (mut runner, mut std_now) = (Runner::ENGINE, 0);
-    READY.with_borrow_mut(Ready::begin);
-    loop {
-        let last = match runner.task() {
-            Some(id) => task::turn(shared, id),
-            None => match engine.turn() {
-                Some(report) => return report,
-                None => false,
-            },
-        };
-        READY.with_borrow_mut(|ready| ready.ran(runner, last));
-        let mut world = shared.world();
-        let mut now = world.now().saturating_add(rng.gen_range(TURN_NS));
-        world.pass_to(now);
-        if READY.with_borrow(Ready::count) == 0 {
-            let alarm = world.alarm().expect("the phases of a run have ends");
-            now = alarm.saturating_add(AFTER_ALARM_NS);
-            world.pass_to(now);
-        }
-        drop(world);
-        if now - std_now >= STD_CLOCK_STEP_NS {
-            std_clock.advance(Duration::from_nanos(now - std::mem::replace(&mut std_now, now)));
-        }
-        runner = READY.with_borrow_mut(|ready| ready.pick(rng.gen_range(0..ready.count())));
+/// Runs until the engine has its report, and ends every madsim task. `seed` decides the schedule.
+pub(crate) fn run(
+    runtime: &Runtime,
+    shared: Shared,
+    engine: Engine,
+    seed: u64,
+) -> (World, History, Report) {
+    READY.with_borrow_mut(|ready| ready.begin(seed));
+    let first = create_node(runtime);
+    unsupported::disable_net_and_fs(runtime, shared);
+    let (mut report, nodes) = match direct::run(runtime, &first, shared, engine) {
+        direct::Exit::Finished(report) => (report, vec![first.id()]),
+        direct::Exit::Spawned(spawned) => per_host::run(runtime, first, shared, spawned),
+    };
+    let has_madsim_tasks = nodes.len() > 1;
+    if let Some(stall) = report.stall.take()
+        && !has_madsim_tasks
+        && !any_madsim_timer(runtime)
+    {
+        stall.confirm_as_deadlock(&mut report, &mut shared.history());
     }
+    let (world, history) = shared.take();
+    for node in nodes {
+        per_host::kill_tasks(runtime.handle(), node);
+    }
+    // madsim drops a killed task at its next turn. A `Drop` that panics interrupts that pass.
+    while contained(|| runtime.block_on(async {})).is_err() {}
+    (world, history, report)
+}
+
+/// All nodes have the same name, because madsim answers `gethostname` with it and the first node exists
+/// before its host is known.
+fn create_node(runtime: &Runtime) -> NodeHandle {
+    runtime.create_node().name("wavetank").build()
+}
+
+/// Gives the runner its turn. Returns the report if that turn ends the run.
+#[inline(always)]
+fn turn(shared: Shared, engine: &mut Engine, runner: Runner) -> Option<Report> {
+    let (report, last) = match runner.task() {
+        Some(id) => (None, task::turn(shared, id)),
+        None => (engine.turn(), false),
+    };
+    READY.with_borrow_mut(|ready| ready.ran(runner, last));
+    report
+}
+
+/// Whether a host task ever waited for a madsim timer. madsim does not show its pending timers, so this
+/// fires all of them, which is only possible after the run.
+fn any_madsim_timer(runtime: &Runtime) -> bool {
+    runtime.block_on(async { madsim::time::advance(clock::FOREVER) });
+    READY.with_borrow(|ready| ready.woken_by_madsim())
 }

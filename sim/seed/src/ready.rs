@@ -7,7 +7,14 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::task::{Wake, Waker};
 
+use madsim::rand::{Rng, RngCore, SeedableRng};
+use rand_xoshiro::Xoshiro256PlusPlus;
+
+use crate::Time;
 use crate::shared::Shared;
+
+/// The virtual time that a turn takes.
+const TURN_NS: std::ops::Range<Time> = 50..100;
 
 /// Who has turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +54,10 @@ impl Wake for Bell {
 
     fn wake_by_ref(self: &Arc<Bell>) {
         if self.shared.is_here() {
-            self.runner.wake();
+            READY.with_borrow_mut(|ready| {
+                ready.woken_by_madsim |= !ready.in_turn;
+                ready.wake(self.runner);
+            });
         }
     }
 }
@@ -65,6 +75,13 @@ enum State {
 pub(crate) struct Ready {
     queue: Vec<Runner>,
     states: Vec<State>,
+    /// Decides the schedule. It is separate from madsim's generator, which node code also draws from.
+    rng: Option<Xoshiro256PlusPlus>,
+    /// Set while the executor has yielded to madsim.
+    executor: Option<Waker>,
+    in_turn: bool,
+    /// Whether a task was ever woken between two turns, which only madsim's timers and tasks can do.
+    woken_by_madsim: bool,
 }
 
 thread_local! {
@@ -73,12 +90,60 @@ thread_local! {
 
 impl Ready {
     const fn new() -> Ready {
-        Ready { queue: Vec::new(), states: Vec::new() }
+        Ready {
+            queue: Vec::new(),
+            states: Vec::new(),
+            rng: None,
+            executor: None,
+            in_turn: false,
+            woken_by_madsim: false,
+        }
     }
 
     /// The engine has the first turn.
-    pub fn begin(&mut self) {
-        *self = Ready { queue: Vec::new(), states: vec![State::Runs] };
+    pub fn begin(&mut self, seed: u64) {
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+        // The schedule is the one that madsim's executor gives this seed, and madsim first draws a date and
+        // picks its main task.
+        rng.gen_range(0..365 * 24 * 3600_u64);
+        rng.gen_range(0..1_usize);
+        *self = Ready { states: vec![State::Runs], rng: Some(rng), in_turn: true, ..Ready::new() };
+    }
+
+    fn rng(&mut self) -> &mut Xoshiro256PlusPlus {
+        self.rng.as_mut().expect("the run has begun")
+    }
+
+    /// Samples the duration of a turn.
+    pub fn turn_ns(&mut self) -> Time {
+        self.rng().gen_range(TURN_NS)
+    }
+
+    /// Discards one random number, so that the rest of the run is scheduled differently.
+    pub fn reshuffle(&mut self) {
+        self.rng().next_u64();
+    }
+
+    /// Wakes `executor` when the next runner becomes ready.
+    pub fn notify_executor(&mut self, executor: &Waker) {
+        self.executor = Some(executor.clone());
+    }
+
+    /// The executor is running and needs no notification.
+    pub fn forget_executor(&mut self) {
+        self.executor = None;
+    }
+
+    /// Wakes the executor if it has yielded to madsim.
+    #[inline]
+    pub fn wake_executor(&mut self) {
+        if let Some(executor) = self.executor.take() {
+            executor.wake();
+        }
+    }
+
+    pub fn woken_by_madsim(&self) -> bool {
+        self.woken_by_madsim
     }
 
     /// One more task, which is ready.
@@ -94,19 +159,23 @@ impl Ready {
             State::Waits => {
                 *state = State::Ready;
                 self.queue.push(runner);
+                self.wake_executor();
             }
             State::Runs => *state = State::RunsWoken,
             State::Ready | State::RunsWoken | State::Over => {}
         }
     }
 
-    /// How many are ready.
-    pub fn count(&self) -> usize {
-        self.queue.len()
+    /// Whether no runner is ready.
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty()
     }
 
-    /// The turn of the one at that place begins.
-    pub fn pick(&mut self, place: usize) -> Runner {
+    /// Samples one of the ready runners, whose turn begins.
+    pub fn pick(&mut self) -> Runner {
+        let count = self.queue.len();
+        let place = self.rng().gen_range(0..count);
+        self.in_turn = true;
         let runner = self.queue.swap_remove(place);
         self.states[runner.0] = State::Runs;
         runner
@@ -114,6 +183,7 @@ impl Ready {
 
     /// A turn is over; it may have been the runner's last.
     pub fn ran(&mut self, runner: Runner, last: bool) {
+        self.in_turn = false;
         let after = if last { State::Over } else { State::Waits };
         if std::mem::replace(&mut self.states[runner.0], after) == State::RunsWoken {
             self.wake(runner);
@@ -128,18 +198,18 @@ mod tests {
     #[test]
     fn wakes_come_to_one_turn_and_none_after_the_last() {
         let (mut ready, task) = (Ready::new(), Runner::of(0));
-        ready.begin();
+        ready.begin(0);
         ready.admit(task);
         ready.wake(task);
         ready.ran(Runner::ENGINE, false);
-        assert_eq!((ready.count(), ready.pick(0)), (1, task));
+        assert_eq!((ready.queue.len(), ready.pick()), (1, task));
         ready.wake(task);
-        assert_eq!(ready.count(), 0, "not while it runs");
+        assert!(ready.is_empty(), "not while it runs");
         ready.ran(task, false);
-        assert_eq!((ready.count(), ready.pick(0)), (1, task));
+        assert_eq!((ready.queue.len(), ready.pick()), (1, task));
         ready.wake(task);
         ready.ran(task, true);
         ready.wake(task);
-        assert_eq!(ready.count(), 0);
+        assert!(ready.is_empty());
     }
 }

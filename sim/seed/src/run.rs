@@ -7,6 +7,7 @@
 
 mod build;
 mod ledger;
+mod shell;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -16,7 +17,6 @@ use std::sync::Arc;
 use host::unit;
 use host::unit::nanos;
 use madsim::runtime::Runtime;
-use tokio_real::runtime::{Builder, RngSeed};
 
 use crate::Time;
 use crate::branch::Branch;
@@ -27,11 +27,11 @@ use crate::executor;
 use crate::history::{History, Trace, Watch};
 use crate::observe::Audience;
 use crate::outcome::{Class, Outcome, SymptomSeen, Verdict};
+use crate::panics::{contain_panics, contained};
 use crate::plan::{Plan, Sky};
 use crate::registry::{Property, Registry, near, unknown};
 use crate::scenario::{Scenario, Symptom};
 use crate::shared::Plugin;
-use crate::task::{contain_panics, contained};
 use crate::world::World;
 
 /// What a poll costs the clock on average, in nanoseconds (drawn from 50 to 100).
@@ -72,7 +72,7 @@ pub struct Options {
     pub look_at: Option<Time>,
     /// The run is given up at this virtual time, in nanoseconds, if it has no verdict by then.
     pub until: Option<Time>,
-    /// Other hash keys and another shell seed: what `verify` and second runs put around a run.
+    /// Other hash keys: what `verify` and second runs put around a run.
     pub perturbed: bool,
     /// Another day on the wall clocks, which `verify` adds where the node does not record what day it is.
     pub other_wall: bool,
@@ -257,16 +257,11 @@ fn on_thread(
     let seed = draws.schedule_seed(options.weave);
     let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
     runtime.add_simulator::<Plugin>();
-    let mut shell_seed = seed.to_le_bytes().to_vec();
-    shell_seed.push(u8::from(options.perturbed));
-    let shell = Builder::new_current_thread()
-        .rng_seed(RngSeed::from_bytes(&shell_seed))
-        .build()
-        .expect("a shell without IO needs nothing");
+    let shell = shell::build(seed);
     let lines = setup.lines.len();
     let main = async {
         let before = canary();
-        let shared = *madsim::plugin::simulator::<Plugin>().shared;
+        let shared = runtime.block_on(async { *madsim::plugin::simulator::<Plugin>().shared });
         let mut world = build::build(scenario, options, draws, &setup);
         world.effects = vec![0; lines + 1];
         world.tolerance = scenario.atlas.clone();
@@ -281,14 +276,13 @@ fn on_thread(
             world.admit_observer(observer.clone());
         }
         shared.install(world, history);
-        let report = executor::run(shared, Engine::new(shared, setup));
-        let after = canary();
-        let (world, history) = shared.take();
-        (world, history, report, (before, after))
+        let (world, history, report) =
+            executor::run(&runtime, shared, Engine::new(shared, setup), seed);
+        (world, history, report, (before, canary()))
     };
     // Through the handle: a runtime's own block_on would never come back from a yield.
     let (mut world, history, report, canary) =
-        shell.handle().block_on(tokio_real::task::unconstrained(async { runtime.block_on(main) }));
+        shell.handle().block_on(tokio_real::task::unconstrained(main));
     for task in &mut world.tasks {
         let body = task.body.take();
         // The run is over for the node's Drop too, and it may panic as it likes.
@@ -296,6 +290,9 @@ fn on_thread(
     }
     if let Some(why) = report.misfit {
         return Err(why);
+    }
+    if shell.metrics().num_alive_tasks() > 0 {
+        return Err(executor::unsupported::TOKIO_SPAWN.to_string());
     }
     let plan = ledger::with_strikes(plan, &world);
     judge(scenario, options, plan, (world, history, report), canary)

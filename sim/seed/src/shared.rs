@@ -78,7 +78,11 @@ impl Shared {
     /// The world, unless the run has ended.
     #[inline]
     pub(crate) fn world_if_any(self) -> Option<Lent<World>> {
-        self.is_here().then(Lent::new)
+        let mut world: Lent<World> = self.is_here().then(Lent::new)?;
+        if world.madsim_clock.is_some() {
+            world.catch_up_with_madsim();
+        }
+        Some(world)
     }
 
     /// Records an event.

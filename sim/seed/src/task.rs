@@ -4,48 +4,14 @@
 //! contains a panic as the end of that node's boot, and drops the future when the boot ends. The world keeps
 //! the future between turns, so a paused host can be crashed; nothing is dropped while the world is lent.
 
-use std::cell::{Cell, RefCell};
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Once;
 use std::task::{Context, Poll};
 
 use host::arm::BoxFuture;
 
+use crate::panics::contained;
 use crate::ready::{READY, Runner};
 use crate::shared::Shared;
 use crate::world::{Body, Due, Gate, Tap, World};
-
-thread_local! {
-    static LAST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
-    static CONTAINED: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Makes panics of contained tasks silent and remembered; all others print as before.
-pub(crate) fn contain_panics() {
-    static HOOK: Once = Once::new();
-    HOOK.call_once(|| {
-        let before = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |info| {
-            if CONTAINED.get() {
-                let place = info.location().map_or(String::new(), |l| {
-                    format!(" ({}:{}:{})", l.file(), l.line(), l.column())
-                });
-                let text = info.payload_as_str().unwrap_or("a value that is no text");
-                LAST_PANIC.with(|p| *p.borrow_mut() = Some(format!("{text}{place}")));
-            } else {
-                before(info);
-            }
-        }));
-    });
-}
-
-/// Runs something that may panic; the error is the panic's text and place.
-pub(crate) fn contained<T>(work: impl FnOnce() -> T) -> Result<T, String> {
-    CONTAINED.set(true);
-    let result = catch_unwind(AssertUnwindSafe(work));
-    CONTAINED.set(false);
-    result.map_err(|_| LAST_PANIC.with(|p| p.borrow_mut().take()).unwrap_or_default())
-}
 
 /// Starts a task of a host.
 pub(crate) fn spawn(

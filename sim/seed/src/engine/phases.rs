@@ -15,6 +15,7 @@ use crate::event::KernelEvent;
 use crate::history::{History, Trigger};
 use crate::outcome::{Class, Violation};
 use crate::plan::{Drawn, When};
+use crate::ready::{READY, Ready};
 use crate::workload::{Client, ClientFuture, Load};
 use crate::world::{Due, Moment, World};
 
@@ -132,6 +133,7 @@ impl Engine {
         world.began_under = self.active.iter().map(|(line, _)| (*line, world.draws)).collect();
         world.draws = world.draws.branch(branch.number);
         for _ in 0..=branch.number % SHUFFLES {
+            READY.with_borrow_mut(Ready::reshuffle);
             madsim::rand::random::<u64>();
         }
         let lines = self.planned;
@@ -156,7 +158,7 @@ impl Engine {
     fn start_clients(
         &mut self,
         numbers: Vec<usize>,
-        act: impl Fn(Arc<dyn Load>, Client) -> ClientFuture,
+        act: fn(Arc<dyn Load>, Client) -> ClientFuture,
     ) {
         let (nodes, members) = {
             let mut world = self.shared.world();
@@ -178,10 +180,10 @@ impl Engine {
                 shared: self.shared,
                 at: host,
             };
-            let work = act(load, client);
             let shared = self.shared;
             let root = async move {
-                work.await;
+                // Called inside the task, so that what it spawns on madsim belongs to this host.
+                act(load, client).await;
                 let mut world = shared.world();
                 world.clients_left -= 1;
                 if world.clients_left == 0 {
@@ -234,6 +236,8 @@ impl Engine {
         for task in &self.client_tasks {
             world.cancel_task(*task);
         }
+        world.client_rounds += 1;
+        world.lifecycle_changed = true;
         world.clients_left = 0;
         world.instants.load_ended = Some(now);
     }

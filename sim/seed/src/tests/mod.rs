@@ -4,6 +4,7 @@
 mod conformance;
 mod cores;
 mod durability;
+mod madsim_code;
 mod plans;
 mod resets;
 mod strain;

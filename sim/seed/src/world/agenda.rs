@@ -9,7 +9,8 @@ use std::collections::BinaryHeap;
 
 use super::{Due, World};
 use crate::Time;
-use crate::ready::Runner;
+use crate::executor::MadsimClock;
+use crate::ready::{READY, Ready, Runner};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Key {
@@ -118,6 +119,15 @@ impl World {
         while self.agenda.alarms.pop_if(|alarm| *alarm <= now).is_some() {
             Runner::ENGINE.wake();
         }
+    }
+
+    /// A madsim task is about to use the world between two turns. The world's time has to be current, and the
+    /// executor has to look at whatever the task changes.
+    #[cold]
+    pub(crate) fn catch_up_with_madsim(&mut self) {
+        let now = self.madsim_clock.as_ref().map_or(0, MadsimClock::now);
+        self.pass_to(now.max(self.now));
+        READY.with_borrow_mut(Ready::wake_executor);
     }
 
     /// The next thing that is due by now, and for when it was scheduled. If there is none, the engine will be

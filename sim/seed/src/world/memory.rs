@@ -67,6 +67,7 @@ impl World {
         let now = self.now();
         if self.hosts[host].collecting.is_none() {
             self.freeze_cores(host);
+            self.lifecycle_changed = true;
         }
         let machine = &mut self.hosts[host];
         let until = match &mut machine.collecting {

@@ -42,6 +42,7 @@ use crate::Time;
 use crate::digest::Digest;
 use crate::draw::{Draws, Weather};
 use crate::event::{Instants, KernelEvent};
+use crate::executor::MadsimClock;
 use crate::model::clock::HostClock;
 use crate::model::disk::{Cache, DiskLaw};
 use crate::model::files::Files;
@@ -248,6 +249,10 @@ pub struct World {
     pub(crate) current: Option<u64>,
     /// Where the data of its waker lie, to know that waker by; 0 between turns.
     pub(crate) current_waker: usize,
+    /// Set between turns while madsim tasks may run, because madsim then advances the time.
+    pub(crate) madsim_clock: Option<MadsimClock>,
+    /// A host booted, crashed, stopped or continued, or tasks were dropped, since madsim was last told.
+    pub(crate) lifecycle_changed: bool,
     pub(crate) digest: Digest,
     /// Kernel facts that wait for the engine to record them.
     pub(crate) outbox: Vec<(usize, KernelEvent)>,
@@ -292,6 +297,8 @@ pub struct World {
     pub(crate) charged: BTreeSet<&'static str>,
     /// Clients that are not done.
     pub(crate) clients_left: usize,
+    /// How often the clients were stopped. That ends their madsim tasks, as a crash ends those of a node.
+    pub(crate) client_rounds: u32,
     /// Who looks on.
     pub(crate) observed: Option<Box<Observed>>,
     next_job: u64,

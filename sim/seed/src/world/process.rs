@@ -16,6 +16,7 @@ use super::waking::Sleep;
 use super::{Due, Tap, Waits, World};
 use crate::Time;
 use crate::event::KernelEvent;
+use crate::executor::unsupported;
 use crate::ready::Runner;
 
 /// A task that is polled more often than this within a virtual second wakes itself.
@@ -187,6 +188,7 @@ impl World {
 
     /// Occupies a thread, and a core of its host, for the price of some work.
     pub(crate) fn submit_hold(&mut self, host: usize, thread: u32, work: Work) -> Ticket {
+        assert!(self.current.is_some(), "{}", unsupported::HOLD);
         let demand = self.profile.price(work);
         if demand == 0 {
             return self.ready(host, Ok(Done::Unit));
@@ -206,7 +208,7 @@ impl World {
 
     /// The task that is being polled has one more hold of its thread.
     fn hold_thread(&mut self, host: usize, thread: u32) {
-        let task = self.current.expect("only a task can hold a thread");
+        let task = self.current.expect(unsupported::HOLD);
         let name = self.hosts[host].threads[thread as usize].name;
         assert_eq!(
             self.tasks[task as usize].thread, thread,
@@ -288,6 +290,7 @@ impl World {
         if self.hosts[host].paused_at.is_some() {
             self.resume(host);
         }
+        self.lifecycle_changed = true;
         let ids = std::mem::take(&mut self.hosts[host].tasks);
         for id in &ids {
             let task = &mut self.tasks[*id as usize];
@@ -323,6 +326,7 @@ impl World {
         let machine = &mut self.hosts[host];
         machine.paused_at = Some(now);
         machine.paused_by = line;
+        self.lifecycle_changed = true;
         self.freeze_cores(host);
         self.outbox.push((host, KernelEvent::Paused));
     }
@@ -340,6 +344,7 @@ impl World {
 
     /// What stood still may run again, unless something else keeps it.
     pub(super) fn go_on(&mut self, host: usize) {
+        self.lifecycle_changed = true;
         let machine = &mut self.hosts[host];
         if machine.stands_still() {
             return;

@@ -1,0 +1,89 @@
+//! The workload, also written for madsim-tokio. Clients put random keys, each at the shard that owns it, and read
+//! all keys back after the final power loss. A put without a reply is recorded as unknown and is not retried,
+//! because a retry would hide whether the first attempt was lost.
+
+use std::sync::Arc;
+
+use host::{Class, Style};
+use kernel::event::OpEnd;
+use kernel::registry::{Word, workload};
+use kernel::workload::{Client, ClientFuture, Load, Workload};
+use madsim::rand::{Rng, thread_rng};
+use tokio::time::{Duration, sleep, timeout};
+
+use crate::message::Record;
+
+host::settings! {
+    /// The parameters of `shard_put`.
+    pub struct Params {
+        /// The number of concurrent clients.
+        clients: u64 = "6", "1..1000";
+        /// The number of puts of each client.
+        puts: u64 = "100", "1..1000000";
+        /// The number of keys.
+        keys: u64 = "300", "1..1000000";
+    }
+}
+
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The workload `shard_put`.
+pub fn word() -> Word<Arc<dyn Workload>> {
+    let about = "Clients put numbers under random keys and read them back at the end.";
+    workload("shard_put", about, |params: Params| Ok(params))
+}
+
+impl Workload for Params {
+    fn clients(&self) -> u64 {
+        self.clients
+    }
+
+    fn start(&self) -> Arc<dyn Load> {
+        Arc::new(self.clone())
+    }
+}
+
+impl Load for Params {
+    fn load(self: Arc<Self>, client: Client) -> ClientFuture {
+        Box::pin(async move {
+            for op in (0..self.puts).filter(|op| !client.skips(*op)) {
+                // A keyed stream, so that `shrink` can drop one put without changing the others.
+                let key = client.host.rng("key", op).below(self.keys);
+                let value = (client.number + 1) << 32 | op;
+                client.invoked(op, "put", &format!("k{key}"), value);
+                match call(&client, Record { key, version: 0, value }).await {
+                    Some(record) => client.returned(op, OpEnd::Ok, record.version, value),
+                    None => client.returned(op, OpEnd::Unknown, 0, value),
+                }
+                let pause = Duration::from_millis(thread_rng().gen_range(5..40));
+                sleep(pause).await;
+            }
+        })
+    }
+
+    fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
+        Box::pin(async move {
+            for key in (client.index..self.keys).step_by(self.clients as usize) {
+                let name = format!("k{key}");
+                match call(&client, Record { key, ..Record::default() }).await {
+                    Some(Record { version: 0, .. }) => client.read_back(&name, None),
+                    Some(record) => client.read_back(&name, Some((record.version, record.value))),
+                    None => client.read_back_failed(&name),
+                }
+            }
+        })
+    }
+}
+
+/// Sends a request to the shard that owns its key. `None` if no reply came in time.
+async fn call(client: &Client, request: Record) -> Option<Record> {
+    let shards = &client.members.all;
+    let addr = &shards[request.key as usize % shards.len()].client_addr;
+    let exchange = async {
+        let conn = client.host.net().dial(addr, REQUEST_TIMEOUT, Style::Stream).await.ok()?;
+        let (mut tx, mut rx) = conn.split();
+        tx.send(Class("request"), request.encode().into()).await.ok()?;
+        Record::decode(&rx.recv().await.ok()??.to_bytes())
+    };
+    timeout(REQUEST_TIMEOUT, exchange).await.ok()?
+}

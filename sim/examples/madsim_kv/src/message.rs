@@ -1,0 +1,26 @@
+//! The one record type, used in requests, replies and the log.
+//!
+//! A request with a value is a put, and a request without one is a get. A reply carries the key's record.
+
+/// A key's value at a version. Version 0 means that there is no value.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Record {
+    pub key: u64,
+    pub version: u64,
+    pub value: u64,
+}
+
+impl Record {
+    /// The size of an encoded record. It divides a sector, so a power loss keeps or loses a record as a whole.
+    pub const SIZE: usize = 32;
+
+    pub fn encode(self) -> Vec<u8> {
+        [self.key, self.version, self.value, 0].map(u64::to_le_bytes).concat()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Record> {
+        let ([key, version, value, _], []) = bytes.as_chunks() else { return None };
+        let [key, version, value] = [*key, *version, *value].map(u64::from_le_bytes);
+        Some(Record { key, version, value })
+    }
+}

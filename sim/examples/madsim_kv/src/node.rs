@@ -1,0 +1,111 @@
+//! One shard. A task per connection sends requests to a single writer task, which collects them for a few
+//! milliseconds, appends the puts to the log and fsyncs once. A `watch` channel announces how much of the log is
+//! durable, and a reply waits for it.
+//!
+//! Not handled: torn sectors, disk errors, and compaction of the log.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use host::{Class, Conn, File, Host, Members, OpenMode, Plant};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Duration, sleep};
+
+use crate::message::Record;
+
+/// The bugs that `--plant` can inject.
+pub const PLANTS: &[(&str, &str)] =
+    &[("ack_before_fsync", "a put is acknowledged before its fsync")];
+
+/// How long the writer waits for more requests after the first.
+const LINGER: Duration = Duration::from_millis(2);
+const LOG: Class = Class("log");
+
+/// A request, and where the writer sends the key's record.
+type Job = (Record, oneshot::Sender<Record>);
+
+/// Called at each boot.
+pub async fn run(host: Host, members: Members) -> io::Result<()> {
+    let (log, table) = recover(&host).await?;
+    let (jobs, queue) = mpsc::channel(64);
+    let (durable, progress) = watch::channel(last_version(&table));
+    let ack_early = host.planted(Plant("ack_before_fsync"));
+    let mut writer = tokio::spawn(write(log, table, queue, durable, ack_early));
+
+    let me = members.get(members.me).expect("a node is a member");
+    let listener = host.net().listen(&me.client_addr).await?;
+    loop {
+        tokio::select! {
+            conn = listener.accept() => drop(tokio::spawn(serve(conn?, jobs.clone(), progress.clone()))),
+            result = &mut writer => return result?,
+            () = host.stopping() => return Ok(()),
+        }
+    }
+}
+
+/// Opens the log and replays it.
+async fn recover(host: &Host) -> io::Result<(File, BTreeMap<u64, Record>)> {
+    let log = host.disk().open("log", OpenMode::CreateIfMissing).await?;
+    host.disk().sync_dir().await?;
+    log.make_durable(LOG, 0).await?;
+    let bytes = log.read_at(0, log.len().await?).await?.to_bytes();
+    let records = bytes.chunks(Record::SIZE).filter_map(Record::decode);
+    Ok((log, records.map(|record| (record.key, record)).collect()))
+}
+
+fn last_version(table: &BTreeMap<u64, Record>) -> u64 {
+    table.values().map(|record| record.version).max().unwrap_or(0)
+}
+
+/// Answers the requests of one connection until it closes.
+async fn serve(
+    conn: Conn,
+    jobs: mpsc::Sender<Job>,
+    mut durable: watch::Receiver<u64>,
+) -> Option<()> {
+    let (mut tx, mut rx) = conn.split();
+    loop {
+        let request = Record::decode(&rx.recv().await.ok()??.to_bytes())?;
+        let (reply, record) = oneshot::channel();
+        jobs.send((request, reply)).await.ok()?;
+        let record = record.await.ok()?;
+        durable.wait_for(|version| *version >= record.version).await.ok()?;
+        tx.send(Class("reply"), record.encode().into()).await.ok()?;
+    }
+}
+
+/// The group commit loop.
+async fn write(
+    log: File,
+    mut table: BTreeMap<u64, Record>,
+    mut queue: mpsc::Receiver<Job>,
+    durable: watch::Sender<u64>,
+    ack_early: bool,
+) -> io::Result<()> {
+    let mut version = last_version(&table);
+    while let Some(first) = queue.recv().await {
+        sleep(LINGER).await;
+        let others = std::iter::from_fn(|| queue.try_recv().ok());
+        let mut batch = Vec::new();
+        for (request, reply) in std::iter::once(first).chain(others) {
+            if request.value != 0 {
+                version += 1;
+                let record = Record { version, ..request };
+                table.insert(record.key, record);
+                batch.extend(record.encode());
+            }
+            // The connection may have closed.
+            let _ = reply.send(table.get(&request.key).copied().unwrap_or_default());
+        }
+        if batch.is_empty() {
+            continue;
+        }
+        log.append(LOG, batch.into()).await?;
+        if ack_early {
+            durable.send_replace(version);
+        }
+        log.sync(LOG).await?;
+        durable.send_replace(version);
+    }
+    Ok(())
+}

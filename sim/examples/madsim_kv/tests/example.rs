@@ -1,0 +1,43 @@
+//! What `sim/docs/madsim.md` says of this example: it survives its faults, replays exactly, and its injected bug
+//! is caught.
+
+use std::process::Command;
+
+use serde_json::Value;
+
+/// The exit code and the lines of JSON.
+fn madsim_kv(line: &str) -> (Option<i32>, Vec<Value>) {
+    let output = Command::new(env!("CARGO_BIN_EXE_madsim-kv"))
+        .args(line.split_whitespace())
+        .args(["--format", "json"])
+        .env("WAVETANK_STATE", env!("CARGO_TARGET_TMPDIR"))
+        .output()
+        .unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    (output.status.code(), text.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
+}
+
+#[test]
+fn no_put_is_lost_under_crashes_and_pauses() {
+    let (code, lines) = madsim_kv("sweep shard_swarm --seeds 0..100");
+    let summary = &lines.last().unwrap()["summary"];
+    assert_eq!((code, &summary["seeds"]), (Some(0), &100.into()), "{summary}");
+    for kind in ["crash", "pause", "power_loss", "stop"] {
+        let faults = lines.iter().filter_map(|line| line["faults"].as_array()).flatten();
+        let effective = faults.filter(|fault| fault["kind"] == kind && fault["effects"] != 0);
+        assert!(effective.count() >= 10, "{kind}");
+    }
+}
+
+#[test]
+fn a_seed_is_one_run() {
+    let (code, lines) = madsim_kv("verify shard_swarm --seeds 0..20");
+    assert_eq!(code, Some(0), "{lines:?}");
+}
+
+#[test]
+fn an_early_acknowledgement_is_caught() {
+    let (code, lines) = madsim_kv("sweep shard_swarm --seeds 0..40 --plant ack_before_fsync");
+    assert_eq!(code, Some(1));
+    assert_eq!(lines.last().unwrap()["summary"]["kinds"][0]["check"], "acked_durable");
+}

@@ -1,0 +1,104 @@
+//! Direct mode: a single madsim task takes every turn, and yields to madsim only to wait for a distant timer.
+//! `madsim::time` and `madsim::rand` already work here.
+//!
+//! The mode ends after the first turn that spawns a madsim task. All tasks on this madsim node then come from
+//! that one turn, so the node can become the node of that turn's host.
+
+use std::future::poll_fn;
+use std::task::Poll;
+
+use madsim::runtime::{Handle, NodeHandle, Runtime};
+
+use super::{MadsimClock, turn};
+use crate::Time;
+use crate::engine::{Engine, Report};
+use crate::ready::{READY, Ready, Runner};
+use crate::shared::Shared;
+
+const AFTER_ALARM_NS: Time = 50;
+
+/// Why direct mode ended.
+pub(super) enum Exit {
+    Finished(Report),
+    Spawned(Spawned),
+}
+
+/// A run in which a madsim task has been spawned and not yet polled.
+pub(super) struct Spawned {
+    pub engine: Box<Engine>,
+    pub clock: MadsimClock,
+    /// The runner whose turn spawned it.
+    pub by: Runner,
+}
+
+/// Takes turns on `node`, and leaves that node paused.
+pub(super) fn run(runtime: &Runtime, node: &NodeHandle, shared: Shared, engine: Engine) -> Exit {
+    let id = node.id();
+    let task = node.spawn(async move {
+        let exit = take_turns(shared, engine).await;
+        // Otherwise `block_on` would run the spawned tasks before it returns.
+        Handle::current().pause(id);
+        exit
+    });
+    runtime.block_on(task).expect("nothing cancels the executor")
+}
+
+async fn take_turns(shared: Shared, mut engine: Engine) -> Exit {
+    let metrics = Handle::current().metrics();
+    let clock = MadsimClock::start();
+    let mut madsim_now = 0;
+    let mut runner = Runner::ENGINE;
+    loop {
+        if let Some(report) = turn(shared, &mut engine, runner) {
+            return Exit::Finished(report);
+        }
+        let (turn_ns, slack) = READY.with_borrow_mut(|ready| (ready.turn_ns(), slack(ready)));
+        let (mut now, lifecycle_changed) = {
+            let mut world = shared.world();
+            let now = world.now().saturating_add(turn_ns);
+            world.pass_to(now);
+            (now, std::mem::take(&mut world.lifecycle_changed))
+        };
+        // The engine runs node code only when it drops tasks.
+        if (runner != Runner::ENGINE || lifecycle_changed) && metrics.num_tasks() > 1 {
+            return Exit::Spawned(Spawned { engine: Box::new(engine), clock, by: runner });
+        }
+        while READY.with_borrow(Ready::is_empty) {
+            let alarm = shared.world().alarm().expect("the phases of a run have ends");
+            if alarm - now <= slack {
+                now = alarm.saturating_add(AFTER_ALARM_NS);
+            } else {
+                wait(&clock, alarm).await;
+                madsim_now = clock.now();
+                now = now.max(madsim_now);
+            }
+            shared.world().pass_to(now);
+        }
+        runner = READY.with_borrow_mut(Ready::pick);
+        if runner != Runner::ENGINE || now - madsim_now > slack {
+            clock.advance(now - madsim_now);
+            madsim_now = now;
+        }
+    }
+}
+
+/// How far the world's time may run ahead without consulting madsim's timers, which is slow. Only the first
+/// timer of a run can be noticeably late, and by less than madsim's resolution of 1 ms.
+fn slack(ready: &Ready) -> Time {
+    if ready.woken_by_madsim() { 100 } else { 400_000 }
+}
+
+/// Yields to madsim until `alarm`, or until a madsim timer wakes a host task.
+async fn wait(clock: &MadsimClock, alarm: Time) {
+    let mut armed = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut armed, true) {
+            READY.with_borrow_mut(Ready::forget_executor);
+            return Poll::Ready(());
+        }
+        clock.wake_at(alarm, cx.waker());
+        READY.with_borrow_mut(|ready| ready.notify_executor(cx.waker()));
+        Poll::Pending
+    })
+    .await;
+}

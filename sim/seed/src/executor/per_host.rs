@@ -1,0 +1,284 @@
+//! Per-host mode: each host is a madsim node, so that madsim tasks pause and die with their host.
+//!
+//! Each node has one worker, a madsim task that takes the turns of that host's tasks, so whatever they spawn
+//! belongs to the node. After a turn the worker picks the next runner and wakes that runner's worker. madsim
+//! interleaves the workers with the tasks that node code spawned, and advances the clock.
+//!
+//! Two more nodes belong to no host. The engine's node also takes the turns of tasks that cannot be polled,
+//! and is where the tasks of a crashed host are dropped; whatever their `Drop` spawns is killed immediately.
+//! The timekeeper's node takes no turns: its worker is the one that timers and madsim tasks wake.
+
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex, Weak};
+use std::task::{Poll, Waker};
+
+use madsim::runtime::{Handle, NodeHandle, Runtime};
+use madsim::task::NodeId;
+
+use super::direct::Spawned;
+use super::{MadsimClock, create_node, turn, unsupported};
+use crate::Time;
+use crate::engine::{Engine, Report};
+use crate::panics::{Panic, contain_madsim_tasks, uncontained};
+use crate::ready::{READY, Ready, Runner};
+use crate::shared::Shared;
+use crate::world::{Due, World};
+
+mod spin;
+
+use spin::SpinDetector;
+
+/// Kills the tasks of a madsim node and leaves the node usable.
+pub(super) fn kill_tasks(handle: &Handle, node: NodeId) {
+    // madsim would drop paused tasks under a lock that their `Drop` may need.
+    handle.resume(node);
+    // Unlike `kill`, this does not consult madsim's network, which does not know the node.
+    handle.restart(node);
+}
+
+/// Runs to the end. `first` is the paused node of direct mode. Returns the report and all nodes, paused.
+pub(super) fn run(
+    runtime: &Runtime,
+    first: NodeHandle,
+    shared: Shared,
+    spawned: Spawned,
+) -> (Report, Vec<NodeId>) {
+    let hosts = shared.world().hosts.len();
+    let mut ids: Vec<NodeId> = (0..=hosts).map(|_| create_node(runtime).id()).collect();
+    let owner = spawned.by.task().map_or(hosts, |id| shared.world().tasks[id as usize].host);
+    ids.insert(owner, first.id());
+    unsupported::disable_net_and_fs(runtime, shared);
+    runtime.handle().resume(first.id());
+    let dispatcher = Dispatcher::start(runtime.handle(), shared, spawned, &ids);
+    loop {
+        let finished = poll_fn(|cx| {
+            let mut dispatcher = dispatcher.lock().expect("a panic in a worker ends the run");
+            dispatcher.main = cx.waker().clone();
+            dispatcher.report.take().map_or(Poll::Pending, Poll::Ready)
+        });
+        // A panic in any madsim task unwinds out of `block_on`. All other tasks survive that.
+        match contain_madsim_tasks(|| runtime.block_on(finished)) {
+            Ok(report) => return (report, ids),
+            Err(panic) => panicked(&mut shared.world(), &ids, panic),
+        }
+    }
+}
+
+/// A panic in a madsim task ends the boot of its host, like a panic in a host task.
+fn panicked(world: &mut World, ids: &[NodeId], Panic { text, node }: Panic) {
+    let now = world.now();
+    match ids.iter().position(|id| Some(*id) == node) {
+        Some(host) if host < world.hosts.len() => {
+            let boot = world.hosts[host].boot;
+            world.schedule(now, Due::Panicked { host, boot, text });
+        }
+        // The `Drop` of a task that a crashed host spawned.
+        Some(_) => {}
+        None => {
+            world.panic = Some(format!("a madsim task that belongs to no host: {text}"));
+            world.schedule(now, Due::Phase);
+        }
+    }
+}
+
+/// A number that changes when the madsim tasks of a host have to die: at a node's next boot, and when the
+/// clients are stopped.
+fn life_of(world: &World, host: usize) -> u32 {
+    if host < world.nodes { world.hosts[host].boot } else { world.client_rounds }
+}
+
+/// A madsim node and what madsim has been told about it.
+struct Node {
+    id: NodeId,
+    /// `None` until the worker's first poll.
+    worker: Option<Waker>,
+    /// The [`life_of`] the host that the node's tasks belong to; `None` while the host is down.
+    life: Option<u32>,
+    paused: bool,
+}
+
+/// The state that all workers share.
+struct Dispatcher {
+    this: Weak<Mutex<Dispatcher>>,
+    handle: Handle,
+    shared: Shared,
+    engine: Box<Engine>,
+    clock: MadsimClock,
+    /// The hosts by number, then the engine's node, then the timekeeper's.
+    nodes: Vec<Node>,
+    /// The runner whose turn is next, while its worker waits to be polled.
+    next: Option<Runner>,
+    /// The engine's alarms that madsim has a timer for.
+    timers: BTreeSet<Time>,
+    spin: SpinDetector,
+    report: Option<Report>,
+    /// Wakes the future that waits for the report.
+    main: Waker,
+}
+
+impl Dispatcher {
+    fn start(
+        handle: &Handle,
+        shared: Shared,
+        Spawned { engine, clock, .. }: Spawned,
+        ids: &[NodeId],
+    ) -> Arc<Mutex<Dispatcher>> {
+        let node = |id: &NodeId| Node { id: *id, worker: None, life: None, paused: false };
+        let mut nodes: Vec<Node> = ids.iter().map(node).collect();
+        let world = shared.world();
+        for (host, node) in nodes.iter_mut().enumerate().take(world.hosts.len()) {
+            node.life = Some(life_of(&world, host));
+        }
+        drop(world);
+        let dispatcher = Arc::new_cyclic(|this| {
+            Mutex::new(Dispatcher {
+                this: this.clone(),
+                handle: handle.clone(),
+                shared,
+                engine,
+                spin: SpinDetector::new(clock.clone()),
+                clock,
+                nodes,
+                next: None,
+                timers: BTreeSet::new(),
+                report: None,
+                main: Waker::noop().clone(),
+            })
+        });
+        {
+            let mut this = dispatcher.lock().expect("not shared yet");
+            (0..ids.len()).for_each(|node| this.spawn_worker(node));
+            // The turn that spawned may also have stopped its host.
+            shared.world().lifecycle_changed = true;
+            this.mirror_hosts();
+            shared.world().madsim_clock = Some(this.clock.clone());
+        }
+        dispatcher
+    }
+
+    fn engine_node(&self) -> usize {
+        self.nodes.len() - 2
+    }
+
+    fn timekeeper_node(&self) -> usize {
+        self.nodes.len() - 1
+    }
+
+    fn spawn_worker(&mut self, node: usize) {
+        let this = self.this.upgrade().expect("the run holds the dispatcher");
+        let worker = poll_fn(move |cx| {
+            let mut dispatcher = this.lock().expect("a panic in a worker ends the run");
+            dispatcher.nodes[node].worker.get_or_insert_with(|| cx.waker().clone());
+            uncontained(|| dispatcher.work(node));
+            Poll::<()>::Pending
+        });
+        self.nodes[node].worker = None;
+        let node = self.handle.get_node(self.nodes[node].id).expect("nodes are never removed");
+        drop(node.spawn(worker));
+    }
+
+    /// One poll of the worker of `node`: at most one turn.
+    fn work(&mut self, node: usize) {
+        let shared = self.shared;
+        // Borrowing the world brings it up to madsim's time. During the turn time stands still.
+        let clock = shared.world().madsim_clock.take();
+        READY.with_borrow_mut(Ready::forget_executor);
+        self.mirror_hosts();
+        if let Some(runner) = self.next.filter(|runner| self.node_of(*runner) == node) {
+            self.next = None;
+            if let Some(report) = turn(shared, &mut self.engine, runner) {
+                return self.finish(report);
+            }
+            self.mirror_hosts();
+        }
+        if node == self.timekeeper_node() {
+            self.detect_spinning();
+        }
+        self.dispatch();
+        shared.world().madsim_clock = clock;
+        if let Some(timekeeper) = &self.nodes[self.timekeeper_node()].worker {
+            READY.with_borrow_mut(|ready| ready.notify_executor(timekeeper));
+        }
+    }
+
+    /// Wakes the worker that takes the next turn. If no runner is ready, sets a timer for the engine's alarm.
+    fn dispatch(&mut self) {
+        if self.next.is_none() && !READY.with_borrow(Ready::is_empty) {
+            self.next = Some(READY.with_borrow_mut(Ready::pick));
+        }
+        let node = self.next.map_or(self.timekeeper_node(), |runner| self.node_of(runner));
+        // A worker that has not been polled yet is about to be.
+        let Some(worker) = &self.nodes[node].worker else { return };
+        if self.next.is_some() {
+            return worker.wake_by_ref();
+        }
+        let world = self.shared.world();
+        while self.timers.first().is_some_and(|at| *at <= world.now()) {
+            self.timers.pop_first();
+        }
+        let alarm = world.alarm().expect("the phases of a run have ends");
+        if self.timers.insert(alarm) {
+            self.clock.wake_at(alarm, worker);
+        }
+    }
+
+    /// The node on which the runner takes its turn.
+    fn node_of(&self, runner: Runner) -> usize {
+        let Some(id) = runner.task() else { return self.engine_node() };
+        let world = self.shared.world();
+        let task = &world.tasks[id as usize];
+        if task.done || self.nodes[task.host].paused { self.engine_node() } else { task.host }
+    }
+
+    /// Kills, pauses and resumes madsim nodes to match their hosts.
+    fn mirror_hosts(&mut self) {
+        if !std::mem::take(&mut self.shared.world().lifecycle_changed) {
+            return;
+        }
+        for number in 0..self.engine_node() {
+            let world = self.shared.world();
+            let life = world.hosts[number].live.then(|| life_of(&world, number));
+            let paused = world.hosts[number].stands_still();
+            drop(world);
+            if self.nodes[number].life.is_some() && self.nodes[number].life != life {
+                self.restart(number);
+            }
+            let node = &mut self.nodes[number];
+            node.life = life;
+            if paused && !node.paused {
+                self.handle.pause(node.id);
+            } else if !paused && node.paused {
+                self.handle.resume(node.id);
+            }
+            node.paused = paused;
+        }
+        self.restart(self.engine_node());
+    }
+
+    fn restart(&mut self, node: usize) {
+        kill_tasks(&self.handle, self.nodes[node].id);
+        self.nodes[node].paused = false;
+        self.spawn_worker(node);
+    }
+
+    /// Ends the run as a livelock if madsim tasks never stop running.
+    fn detect_spinning(&mut self) {
+        let timekeeper = self.nodes[self.timekeeper_node()].worker.as_ref().expect("being polled");
+        let mut world = self.shared.world();
+        let now = world.now();
+        if let Some(text) = self.spin.probe(now, timekeeper, &self.handle) {
+            world.livelock.get_or_insert(text);
+            world.schedule(now, Due::Phase);
+        }
+    }
+
+    /// Pauses every node, because `block_on` returns only when no task is runnable.
+    fn finish(&mut self, report: Report) {
+        for node in &self.nodes {
+            self.handle.pause(node.id);
+        }
+        self.report = Some(report);
+        self.main.wake_by_ref();
+    }
+}

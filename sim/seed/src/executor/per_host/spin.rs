@@ -1,0 +1,80 @@
+//! Detects madsim tasks that never stop running, such as a loop around `yield_now`. Each of their polls
+//! advances the clock by only 50 to 100 ns, so a run with one would take hours.
+//!
+//! madsim does not count polls, but a timer can tell whether madsim was idle. When madsim jumps to a timer, it
+//! fires the timer first and sets the clock afterwards. When it is busy, the clock has already passed the
+//! deadline.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Wake, Waker};
+
+use madsim::runtime::Handle;
+
+use crate::Time;
+use crate::executor::MadsimClock;
+
+/// About 10 ms, and prime so that probes do not stay in step with a node's own timers.
+const PROBE_EVERY_NS: Time = 9_999_991;
+/// Consecutive busy probes that make a livelock: over a million polls, as for a host task.
+const BUSY_PROBES_MAX: u32 = 10;
+/// Probes between two sweeps of madsim's list of tasks.
+const PROBES_PER_SWEEP: Time = 100;
+
+/// Sets a timer every [`PROBE_EVERY_NS`], and counts those that find madsim busy.
+pub(super) struct SpinDetector {
+    clock: MadsimClock,
+    /// The deadline of the pending probe.
+    deadline: Time,
+    busy_in_a_row: Arc<AtomicU32>,
+}
+
+struct Probe {
+    clock: MadsimClock,
+    deadline: Time,
+    busy_in_a_row: Arc<AtomicU32>,
+    then: Waker,
+}
+
+impl Wake for Probe {
+    fn wake(self: Arc<Probe>) {
+        if self.clock.now() < self.deadline {
+            self.busy_in_a_row.store(0, Ordering::Relaxed);
+        } else {
+            self.busy_in_a_row.fetch_add(1, Ordering::Relaxed);
+        }
+        self.then.wake_by_ref();
+    }
+}
+
+impl SpinDetector {
+    pub fn new(clock: MadsimClock) -> SpinDetector {
+        SpinDetector { clock, deadline: 0, busy_in_a_row: Arc::default() }
+    }
+
+    /// If the pending probe has fired, sets the next one, which wakes `then`. Returns the description of a
+    /// livelock if there is one.
+    pub fn probe(&mut self, now: Time, then: &Waker, handle: &Handle) -> Option<String> {
+        if now < self.deadline {
+            return None;
+        }
+        let number = now / PROBE_EVERY_NS + 1;
+        if number.is_multiple_of(PROBES_PER_SWEEP) {
+            // madsim remembers every finished task until the tasks are counted.
+            handle.metrics().num_tasks();
+        }
+        self.deadline = number * PROBE_EVERY_NS;
+        let probe = Probe {
+            clock: self.clock.clone(),
+            deadline: self.deadline,
+            busy_in_a_row: self.busy_in_a_row.clone(),
+            then: then.clone(),
+        };
+        self.clock.wake_at(self.deadline, &Waker::from(Arc::new(probe)));
+        (self.busy_in_a_row.load(Ordering::Relaxed) >= BUSY_PROBES_MAX).then(|| {
+            "madsim tasks ran for 100 ms of virtual time without ever waiting; look for a loop around \
+             `yield_now`, or tasks that keep waking each other"
+                .to_string()
+        })
+    }
+}

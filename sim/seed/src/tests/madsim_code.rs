@@ -1,0 +1,249 @@
+//! Node code that uses madsim's own tasks, timers and random numbers.
+
+use std::future::pending;
+use std::io;
+use std::time::{Duration, Instant};
+
+use host::{Host, Work};
+use madsim::task::{spawn, yield_now};
+use madsim::time::{interval, sleep, timeout};
+
+use super::{Told, act, outcome, reboot, registry, scenario, told, waits};
+use crate::outcome::{Class, Outcome};
+use crate::run::{Options, leak, run};
+
+const MS: Duration = Duration::from_millis(1);
+
+fn world_now() -> Duration {
+    Duration::from_nanos(act(|world| world.now()))
+}
+
+/// The outcome of two hosts that run `node`, with a client that waits forever.
+fn try_run<F>(node: fn(Host) -> F) -> Result<Outcome, String>
+where
+    F: Future<Output = io::Result<()>> + Send + 'static,
+{
+    let registry = leak(registry(move |host, _| node(host)));
+    run(&scenario(registry, &waits("2s", 2)), registry, &Options::seed(1))
+}
+
+/// Reports every 10 ms from a madsim task.
+fn tick(name: String, told: Told<(String, Duration)>) {
+    spawn(async move {
+        let mut ticks = interval(10 * MS);
+        loop {
+            ticks.tick().await;
+            told.lock().unwrap().push((name.clone(), world_now()));
+        }
+    });
+}
+
+/// The number of reports of that name between two times in milliseconds.
+fn count(ticks: &[(String, Duration)], name: &str, (from, to): (u32, u32)) -> usize {
+    ticks.iter().filter(|(of, at)| of == name && (from * MS..to * MS).contains(at)).count()
+}
+
+#[test]
+fn sleeps_follow_madsims_rules_and_its_clock_is_the_worlds() {
+    for spawned in [false, true] {
+        let slept = told(("1s", 2, 0, ""), move |host, told| async move {
+            let sleeper = async move {
+                for asked in [5 * MS, Duration::ZERO, 300 * MS] {
+                    // Keeps the engine busy, so that the executor has other timers close by.
+                    let busy = async {
+                        loop {
+                            host.clock().sleep(Duration::from_micros(70)).await;
+                        }
+                    };
+                    let before = (Instant::now(), world_now());
+                    assert!(timeout(asked, busy).await.is_err());
+                    told.lock().unwrap().push((asked, before.0.elapsed(), world_now() - before.1));
+                }
+            };
+            if spawned {
+                spawn(sleeper).await?
+            } else {
+                sleeper.await
+            }
+            pending().await
+        });
+        assert_eq!(slept.len(), 6);
+        for (number, (asked, by_madsim, by_world)) in slept.into_iter().enumerate() {
+            assert_eq!(by_madsim, by_world);
+            let late = by_world.checked_sub(asked.max(MS)).expect("never early");
+            let allowed = if number == 0 && !spawned { MS } else { Duration::from_micros(2) };
+            assert!(late < allowed, "sleep {number} of {asked:?} was {late:?} late");
+        }
+    }
+}
+
+#[test]
+fn tasks_pause_with_their_host_and_no_other() {
+    let ticks = told(("1s", 2, 0, ""), |host, told| async move {
+        tick(host.name().to_string(), told);
+        if host.name() == "n1" {
+            host.clock().sleep(300 * MS).await;
+            act(|world| world.pause(1, 0));
+            host.clock().sleep(300 * MS).await;
+            act(|world| world.resume(1));
+        }
+        pending().await
+    });
+    assert_eq!((count(&ticks, "n1", (350, 550)), count(&ticks, "n2", (350, 550))), (20, 0));
+    assert_eq!((count(&ticks, "n2", (50, 250)), count(&ticks, "n2", (700, 900))), (20, 20));
+}
+
+/// Starts a ticker when it is dropped.
+struct SpawnOnDrop(Told<(String, Duration)>);
+
+impl Drop for SpawnOnDrop {
+    fn drop(&mut self) {
+        tick("spawned by Drop".to_string(), self.0.clone());
+    }
+}
+
+#[test]
+fn tasks_die_with_their_host_even_if_it_is_paused() {
+    for (seed, paused) in (0..8).map(|seed| (seed, seed % 2 == 0)) {
+        let ticks = told(("1s", 2, seed, ""), move |host, told| async move {
+            let boot = act(|world| world.hosts[1].boot);
+            if host.name() == "n2" {
+                let (in_task, _in_root) = (SpawnOnDrop(told.clone()), SpawnOnDrop(told.clone()));
+                tick(format!("boot {boot}"), told);
+                spawn(async move {
+                    let _in_task = in_task;
+                    sleep(320 * MS).await;
+                    pending::<()>().await;
+                });
+                return pending().await;
+            }
+            host.clock().sleep(300 * MS).await;
+            act(|world| paused.then(|| world.pause(1, 0)));
+            host.clock().sleep(100 * MS).await;
+            act(|world| reboot(world, 1));
+            pending().await
+        });
+        assert_eq!(count(&ticks, "boot 1", (50, 250)), 20);
+        assert_eq!(count(&ticks, "boot 1", (450, 9000)), 0);
+        assert_eq!(count(&ticks, "boot 2", (1500, 1700)), 20);
+        assert_eq!(count(&ticks, "spawned by Drop", (0, 9000)), 0);
+    }
+}
+
+#[test]
+fn no_task_outlives_its_run() {
+    let guards = told(("10ms", 2, 0, ""), |_, told| async move {
+        let guard = std::sync::Arc::new(());
+        told.lock().unwrap().push(std::sync::Arc::downgrade(&guard));
+        spawn(async move {
+            let _guard = guard;
+            sleep(Duration::from_secs(3600)).await;
+        });
+        pending().await
+    });
+    assert_eq!(guards.iter().map(std::sync::Weak::strong_count).collect::<Vec<_>>(), [0, 0]);
+}
+
+#[test]
+fn a_panic_in_a_task_is_a_panic_of_its_host() {
+    let outcome = try_run(|host| async move {
+        spawn(async move {
+            sleep(5 * MS).await;
+            assert!(host.name() != "n2", "boom");
+        });
+        pending().await
+    });
+    let outcome = outcome.unwrap();
+    assert_eq!(outcome.class, Some(Class::Panic));
+    let text = &outcome.violations[0].text;
+    assert!(text.starts_with("n2: boom (") && text.contains("madsim_code.rs"), "{text}");
+}
+
+#[test]
+fn a_task_that_never_waits_is_a_livelock() {
+    let outcome = try_run(|_| async {
+        spawn(async {
+            loop {
+                yield_now().await;
+            }
+        });
+        pending().await
+    });
+    assert_eq!(outcome.unwrap().class, Some(Class::Livelock));
+}
+
+#[test]
+fn waiting_for_a_madsim_timer_is_no_deadlock() {
+    let class = |outcome: Result<Outcome, String>| outcome.unwrap().class;
+    assert_eq!(class(try_run(|_| pending())), Some(Class::Deadlock));
+    // It outlasts the run.
+    let sleeper = |_| async {
+        sleep(Duration::from_secs(3600)).await;
+        Ok(())
+    };
+    assert_eq!(class(try_run(sleeper)), None);
+    let spawner = |_| async { Ok(spawn(sleep(Duration::from_secs(3600))).await?) };
+    assert_eq!(class(try_run(spawner)), None);
+}
+
+#[test]
+fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
+    async fn call(host: Host, api: &str) -> io::Result<()> {
+        match api {
+            "madsim::net" if host.name() == "n1" => {
+                drop(madsim::net::TcpStream::connect("n2:7000").await?)
+            }
+            "madsim::net" => drop(madsim::net::TcpListener::bind("0.0.0.0:7000").await?),
+            "madsim::fs" => drop(madsim::fs::File::create("log").await?),
+            "Thread::run" => host.thread("main").run(Work { kind: "any", bytes: 1 }, || ()).await,
+            "std::thread" => drop(std::thread::spawn(|| ())),
+            _ => drop(tokio_real::spawn(async {})),
+        }
+        pending().await
+    }
+    let everywhere = ["madsim::net", "madsim::fs", "std::thread", "tokio::spawn"];
+    let cases = everywhere.iter().flat_map(|api| [(*api, false), (*api, true)]);
+    for (api, spawned) in cases.chain([("Thread::run", true)]) {
+        let registry = leak(registry(move |host, _| async move {
+            if spawned { spawn(call(host, api)).await? } else { call(host, api).await }
+        }));
+        let error = run(&scenario(registry, &waits("2s", 2)), registry, &Options::seed(1)).err();
+        let error = error.unwrap_or_else(|| panic!("{api} has a verdict"));
+        assert!(error.contains(api) && error.contains("not supported"), "{api}: {error}");
+    }
+}
+
+#[test]
+fn the_seed_alone_decides_random_numbers_task_order_and_select() {
+    let choices = |seed| {
+        told(("10ms", 3, seed, ""), |_, told: Told<(u64, bool)>| async move {
+            for _ in 0..10 {
+                let told = told.clone();
+                spawn(async move {
+                    let first =
+                        tokio_real::select! { () = async {} => true, () = async {} => false };
+                    told.lock().unwrap().push((madsim::rand::random(), first));
+                });
+            }
+            pending().await
+        })
+    };
+    let (first, other, again) = (choices(1), choices(2), choices(1));
+    assert_eq!((first.len(), &first), (30, &again));
+    assert_ne!(first, other);
+}
+
+#[test]
+fn a_node_that_only_draws_from_madsim_keeps_its_schedule() {
+    let digest = |draws: u32| {
+        let node = move |host: Host, _| async move {
+            loop {
+                (0..draws).for_each(|_| _ = madsim::rand::random::<u64>());
+                host.clock().sleep(7 * MS).await;
+                host.disk().sync_dir().await?;
+            }
+        };
+        outcome(registry(node), &waits("1s", 3), 5).digest
+    };
+    assert_eq!(digest(0), digest(3));
+}
