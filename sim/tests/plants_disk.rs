@@ -21,6 +21,9 @@ pub const BELIEVED: &[Plant] = &[
         .stops_a_node(),
     // A damaged body that does not decode is never applied; one that does is another value.
     plant("torn_record_accepted", "converged", TORN, 60).then(DIVERGED).stops_a_node(),
+    // A later power loss leaves a hole in the log, or garbage in what was durable; the node refuses to start.
+    plant("recovery_trusts_fsync", "kernel", FAILING, 200).then(DIVERGED),
+    plant("recovery_rewrites_tail", "kernel", "swarm_busy", 200),
 ];
 
 #[test]

@@ -33,6 +33,8 @@ host::plants! {
         sync_error_ignored = "a sync of the log that failed is taken for one that did not",
         bad_record_ends_log = "at boot the log ends where it does not read, whatever came after",
         torn_record_accepted = "at boot the bodies of log records are not verified",
+        recovery_rewrites_tail = "recovery rewrites the tail of the log in place, durable bytes included",
+        recovery_trusts_fsync = "recovery assumes that one fsync makes durable what a failed fsync left",
         heartbeat_resets_nothing = "a heartbeat does not keep a follower from campaigning",
         vote_withheld = "a node that has heard a leader since its boot answers no request for votes",
         waiters_leaked = "readers whom a leader can tell nothing wait for ever",

@@ -53,6 +53,8 @@ struct State {
     /// The word and the text of each fact.
     said: Vec<(String, String)>,
     synced: Vec<String>,
+    /// Bytes that were written in place of durable ones.
+    overwritten: u64,
     work: BTreeMap<&'static str, (u64, u64)>,
 }
 
@@ -210,6 +212,11 @@ impl TestMachine {
         self.lock().0.synced.clone()
     }
 
+    /// How many durable bytes were overwritten in place.
+    pub fn overwritten(&self) -> u64 {
+        self.lock().0.overwritten
+    }
+
     /// How many pieces of that work were charged, and their bytes.
     pub fn work(&self, kind: &'static str) -> (u64, u64) {
         self.lock().0.work.get(kind).copied().unwrap_or_default()
@@ -312,6 +319,8 @@ impl State {
             Op::WriteAt { file, extents, .. } => {
                 for (at, data) in extents {
                     let (at, data) = (at as usize, data.to_bytes());
+                    let durable = self.inode(file).durable.len();
+                    self.overwritten += durable.saturating_sub(at).min(data.len()) as u64;
                     let bytes = &mut self.inode(file).bytes;
                     bytes.resize(bytes.len().max(at + data.len()), 0);
                     bytes[at..at + data.len()].copy_from_slice(&data);

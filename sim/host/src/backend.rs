@@ -194,6 +194,11 @@ pub trait Backend: Send + Sync + 'static {
     fn name(&self) -> &str;
     /// Starts an operation.
     fn submit(&self, op: Op) -> Ticket;
+    /// Like [`Op::ReadAt`], but reads what the device holds and not the page cache (`O_DIRECT`). The two differ
+    /// after a failed fsync. The default suits a backend whose fsync never fails that way.
+    fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
+        self.submit(Op::ReadAt { file, offset, len })
+    }
     /// Asks for the outcome; the ticket is spent once it is ready.
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>>;
     /// Nobody waits for this ticket any more.
@@ -305,6 +310,16 @@ pub(crate) struct Asked<'a>(&'a Arc<dyn Backend>, Progress);
 #[inline]
 pub(crate) fn ask(backend: &Arc<dyn Backend>, op: Op) -> Asked<'_> {
     Asked(backend, Progress::Fresh(op))
+}
+
+/// Submits a read that bypasses the page cache.
+pub(crate) fn ask_direct_read(
+    backend: &Arc<dyn Backend>,
+    file: FileId,
+    offset: u64,
+    len: u64,
+) -> Asked<'_> {
+    Asked(backend, Progress::Submitted(backend.submit_direct_read(file, offset, len)))
 }
 
 macro_rules! in_flight {

@@ -11,7 +11,9 @@ use std::io;
 use std::sync::Arc;
 
 use crate::Chunks;
-use crate::backend::{Asked, Backend, Class, Done, FileId, Op, OpenMode, answered, ask};
+use crate::backend::{
+    Asked, Backend, Class, Done, FileId, Op, OpenMode, answered, ask, ask_direct_read,
+};
 
 /// The host's disk.
 #[derive(Clone)]
@@ -112,6 +114,32 @@ impl File {
         self.op(Op::Sync { file: self.inner.id, class }).await.map(drop)
     }
 
+    /// Makes a file durable that an earlier process wrote, of which the first `known_durable` bytes are known
+    /// to be durable already. Recovery calls this before it relies on what it has read.
+    ///
+    /// [`File::sync`] is not enough: after a failed fsync Linux marks the pages clean and keeps serving them,
+    /// and the next fsync succeeds without writing them. Nor may the tail simply be written again, because a
+    /// power loss during that write could tear sectors that were durable. So this compares the page cache with
+    /// the device, and writes only from the first byte that the device lacks. Normally it writes nothing.
+    pub async fn make_durable(&self, class: Class, known_durable: u64) -> io::Result<()> {
+        self.sync(class).await?;
+        let len = self.len().await?.saturating_sub(known_durable);
+        if len == 0 {
+            return Ok(());
+        }
+        let cached = self.read_at(known_durable, len).await?;
+        let stored =
+            ask_direct_read(&self.inner.backend, self.inner.id, known_durable, len).await?;
+        let stored = answered!(stored, Data(data) => data)?;
+        let intact = common_prefix(&cached, &stored);
+        if intact == len {
+            return Ok(());
+        }
+        let missing = cached.slice(intact, len - intact);
+        self.write_at(class, vec![(known_durable + intact, missing)]).await?;
+        self.sync(class).await
+    }
+
     /// Cuts the file, or extends it with zeroes.
     pub async fn truncate(&self, len: u64) -> io::Result<()> {
         self.op(Op::Truncate { file: self.inner.id, len }).await.map(drop)
@@ -131,6 +159,15 @@ impl File {
 /// Whether the disk refuses for lack of room: for good, or for this user.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// The number of leading bytes that are equal.
+fn common_prefix(a: &Chunks, b: &Chunks) -> u64 {
+    let (a, b) = (a.to_bytes(), b.to_bytes());
+    if a == b {
+        return a.len() as u64;
+    }
+    a.iter().zip(&b).take_while(|(a, b)| a == b).count() as u64
 }
 
 fn number(done: Done) -> io::Result<u64> {

@@ -18,6 +18,7 @@
 
 mod builder;
 mod clock;
+mod direct_read;
 mod disk;
 mod memory;
 mod net;
@@ -259,6 +260,14 @@ impl RealBackend {
         self.over.read().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn issue_ticket(&self, step: Step) -> Ticket {
+        let mut tickets = locked(&self.tickets);
+        tickets.next += 1;
+        let ticket = tickets.next;
+        tickets.slots.insert(ticket, Slot { step, waker: None });
+        ticket
+    }
+
     fn start(&self, op: Op) -> Step {
         match op {
             Op::Sleep { until } => Step::Running(Box::pin(sleep(self.clocks, until))),
@@ -299,11 +308,14 @@ impl Backend for RealBackend {
             let _io = self.io.enter();
             self.start(op)
         };
-        let mut tickets = locked(&self.tickets);
-        tickets.next += 1;
-        let ticket = tickets.next;
-        tickets.slots.insert(ticket, Slot { step, waker: None });
-        ticket
+        self.issue_ticket(step)
+    }
+
+    fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
+        match &self.files {
+            Some(files) => self.issue_ticket(files.read_direct(file, offset, len)),
+            None => self.submit(Op::ReadAt { file, offset, len }),
+        }
     }
 
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {

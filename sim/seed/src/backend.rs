@@ -97,6 +97,10 @@ impl Arm for SimBackend {
         ticket
     }
 
+    fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
+        self.act(|world| world.read_direct(self.host, file, offset, len)).unwrap_or(NEVER)
+    }
+
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
         match self.world() {
             Some(mut world) if ticket != NEVER => {

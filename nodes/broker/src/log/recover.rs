@@ -4,9 +4,8 @@
 //! which looks the same. Anything else that does not read was durable once: then the log is not opened, for
 //! to cut it would be to forget what was acknowledged.
 //!
-//! What is found after a mere crash need not be durable, nor does a sync that says Ok make it so: after
-//! a sync that failed its pages count as clean. So what no mark knows to be durable is written anew in
-//! its place, and synced, before anybody builds on it.
+//! What the page cache holds after a process crash need not be durable, so the last segment goes through
+//! `File::make_durable`, which never overwrites bytes that the device already has.
 
 use std::io;
 
@@ -277,11 +276,7 @@ pub(crate) async fn recover(
     }
     // Where a mark knew of more than there is, all of it was read.
     let (end, known) = (segment.bytes, durable.min(segment.bytes));
-    if known < end {
-        let unknown = file.read_at(known, end - known).await?;
-        file.write_at(LOG, vec![(known, unknown)]).await?;
-    }
-    file.sync(LOG).await?;
+    file.make_durable(LOG, known).await?;
     disk.sync_dir().await?;
     let vouched = if known + FRAME as u64 == end { end } else { known };
     writer.open = Some(Open { file, salt, len: end, durable: end, vouched, stamps });

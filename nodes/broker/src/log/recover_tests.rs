@@ -347,3 +347,13 @@ fn the_last_segment_alone_is_read_and_charged() {
     assert_eq!(said, format!("t-0 is 0..60, {} batches read, 0 bytes dropped", 60 - last.base));
     assert_eq!(again.work("log_recover"), (1, last.bytes - 48));
 }
+
+#[test]
+fn recovery_overwrites_no_durable_byte() {
+    let (machine, name, all) = commits(&long());
+    let machine = machine.after(true);
+    let before = machine.files()[&name].clone();
+    assert_eq!(Bench::open(&machine, &long()).unwrap().all(1).unwrap(), all);
+    assert_eq!(machine.overwritten(), 0);
+    assert!(machine.files()[&name].starts_with(&before));
+}

@@ -4,9 +4,8 @@
 //! knew that they had been durable. Anything else that does not read is damage of what was once
 //! durable, and the node refuses to start rather than forget what it promised.
 //!
-//! What is found in the page cache after a mere crash need not be durable, nor does a sync that
-//! says Ok make it so: after a sync that failed its pages count as clean. What no record knows to
-//! be durable is written anew in its place, and synced, before anybody builds on it. Each boot
+//! What the page cache holds after a process crash need not be durable, so the last segment goes
+//! through `File::make_durable`, which never overwrites bytes that the device already has. Each boot
 //! begins a segment of its own, because the copies of hard states at the beginning of the last one
 //! may be incomplete without showing it.
 
@@ -245,7 +244,7 @@ pub(crate) async fn recover(
             continue;
         }
         if ends {
-            make_durable(disk, &file, &rope, segment.bytes).await?;
+            make_durable(disk, &file, &rope.slice(0, segment.bytes), plants).await?;
         }
         found.push_back(segment);
         if ends {
@@ -278,12 +277,23 @@ async fn remove_all(disk: &Disk, segments: &[u64]) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the first `end` bytes of the last segment durable, and its name. Those that no record knows
-/// to be so are written anew: a sync alone need not reach them.
-async fn make_durable(disk: &Disk, file: &File, rope: &Chunks, end: u64) -> io::Result<()> {
-    let known = known_durable(rope, end);
-    file.write_at(WAL, vec![(known, rope.slice(known, end - known))]).await?;
-    file.sync(WAL).await?;
+/// Makes the last segment, which holds `contents`, and its directory entry durable.
+async fn make_durable(
+    disk: &Disk,
+    file: &File,
+    contents: &Chunks,
+    plants: Plants,
+) -> io::Result<()> {
+    let end = contents.len();
+    let known = known_durable(contents, end);
+    if plants.recovery_rewrites_tail {
+        file.write_at(WAL, vec![(known, contents.slice(known, end - known))]).await?;
+        file.sync(WAL).await?;
+    } else if plants.recovery_trusts_fsync {
+        file.sync(WAL).await?;
+    } else {
+        file.make_durable(WAL, known).await?;
+    }
     disk.sync_dir().await
 }
 

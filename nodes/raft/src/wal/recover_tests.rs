@@ -361,13 +361,14 @@ fn a_hole_is_damage_only_where_a_later_record_knew_it_to_be_durable() {
 }
 
 #[test]
-fn what_is_not_known_to_be_durable_is_written_anew() {
+fn recovery_overwrites_no_durable_byte() {
     let (bytes, ends) = stamped(1);
     let known = known_durable(&Chunks::from(bytes.clone()), bytes.len() as u64);
     assert!(known > ends[3] as u64 - 512 && known <= ends[4] as u64, "{known} {ends:?}");
     let machine = on_disk(&bytes);
     assert!(boot(&machine, OWNER).unwrap().is_ok());
-    assert_eq!(machine.files()[&wal_file(1)], bytes, "with the same bytes");
+    assert_eq!(machine.overwritten(), 0);
+    assert_eq!(machine.files()[&wal_file(1)], bytes);
 }
 
 #[test]

@@ -100,6 +100,16 @@ pub(super) async fn write_at_takes_several_extents(bench: Arc<dyn Bench>) -> Out
     Ok(())
 }
 
+pub(super) async fn make_durable_keeps_the_contents(bench: Arc<dyn Bench>) -> Outcome {
+    let file = fresh(&bench.host("n1").disk(), "log").await?;
+    file.append(CLASS, rope(&[b"head", b"tail"])).await.said("append")?;
+    for known_durable in [0, 3, 8, 20] {
+        file.make_durable(CLASS, known_durable).await.said("make_durable")?;
+    }
+    file.append(CLASS, rope(&[b"!"])).await.said("append")?;
+    same(&whole(&file).await?, b"headtail!", "after make_durable")
+}
+
 pub(super) async fn holes_read_as_zero(bench: Arc<dyn Bench>) -> Outcome {
     let file = fresh(&bench.host("n1").disk(), "sparse").await?;
     file.write_at(CLASS, vec![(6, rope(&[b"x"])), (2, rope(&[b"y"]))]).await.said("write_at")?;

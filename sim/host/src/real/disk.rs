@@ -31,7 +31,7 @@ use tokio_real::runtime::Handle;
 use tokio_real::sync::oneshot;
 
 use super::queue::Queue;
-use super::{Step, boot_over, locked};
+use super::{Step, boot_over, direct_read, locked};
 use crate::Chunks;
 use crate::backend::{Done, FileId, Op, OpenMode};
 
@@ -173,6 +173,18 @@ impl Files {
             }),
             other => Step::Ready(Err(io::Error::other(format!("not a file operation: {other:?}")))),
         }
+    }
+
+    /// Reads past the page cache, where the file system can.
+    pub(super) fn read_direct(&self, file: FileId, offset: u64, len: u64) -> Step {
+        self.on_file(file, move |f| {
+            let len = len.min(locked(&f.end).saturating_sub(offset));
+            let data = match direct_read::read(&f.file, offset, len)? {
+                Some(bytes) => bytes.into(),
+                None => f.read_at(offset, len)?,
+            };
+            Ok(Done::Data(data))
+        })
     }
 
     fn on_names(&self, work: impl FnOnce(&Folder) -> io::Result<Done> + Send + 'static) -> Step {

@@ -123,6 +123,19 @@ impl Latents {
         told.map(|l| l.at).min().unwrap_or(u64::MAX)
     }
 
+    /// The parts of `from..to` that a failed fsync left unwritten.
+    pub fn unwritten(&self, from: u64, to: u64) -> Vec<Latent> {
+        let told = self.0.iter().filter(|l| l.cause.counts == Counts::Told);
+        told.filter_map(|l| l.part(from, to)).collect()
+    }
+
+    /// Removes those parts, and keeps all other marks.
+    pub fn forget_unwritten(&mut self, from: u64, to: u64) {
+        for part in self.unwritten(from, to) {
+            self.mend(part.at, part.end());
+        }
+    }
+
     /// The marks that show by `when`; they are no longer hidden.
     pub fn emerge(&mut self, when: Shows) -> Vec<Latent> {
         self.0.extract_if(.., |l| l.cause.shows <= when).collect()

@@ -30,6 +30,8 @@ enum Task {
     SyncDir { ticket: Ticket, boot: u32, mark: SyncMark },
     /// A read from the device.
     Read { ticket: Ticket, offset: u64, len: u64 },
+    /// A read that bypasses the page cache.
+    DirectRead { ticket: Ticket, offset: u64, len: u64 },
     /// A writer that waits until the cache is below its limit, and what it is told then.
     Throttled { ticket: Ticket, done: Done },
     /// A write-back that nobody waits for.
@@ -158,6 +160,28 @@ impl World {
             let what = Task::Read { ticket, offset, len };
             self.submit_device("read", cost, DeviceJob { host, file, bytes: 0, what });
         }
+        ticket
+    }
+
+    /// Reads from the device even if the file is cached, as `O_DIRECT` does.
+    pub(crate) fn read_direct(
+        &mut self,
+        host: usize,
+        handle: u64,
+        offset: u64,
+        len: u64,
+    ) -> Ticket {
+        let opened = self.file(host, handle);
+        let readable = |file| self.reads(host, file, (offset, len)).map(|()| file);
+        let file = match opened.and_then(readable) {
+            Ok(file) => file,
+            Err(error) => return self.ready(host, Err(error)),
+        };
+        let here = self.hosts[host].files.len(file).saturating_sub(offset).min(len);
+        let cost = self.disk_law.read_cost(here, false);
+        let ticket = self.slot(host, Waits::Disk);
+        let what = Task::DirectRead { ticket, offset, len };
+        self.submit_device("read", cost, DeviceJob { host, file, bytes: 0, what });
         ticket
     }
 
@@ -295,6 +319,10 @@ impl World {
             Task::Read { ticket, offset, len } => {
                 self.hosts[host].warm.insert(file);
                 let data = self.read_now(host, file, offset, len);
+                self.complete(ticket, Ok(Done::Data(data)));
+            }
+            Task::DirectRead { ticket, offset, len } => {
+                let data = self.hosts[host].files.read_direct(file, offset, len);
                 self.complete(ticket, Ok(Done::Data(data)));
             }
             Task::Throttled { ticket, done } => self.complete(ticket, Ok(done)),

@@ -143,6 +143,11 @@ impl Files {
         self.inodes.get(&file)?.unreadable(at, at.saturating_add(len))
     }
 
+    /// Reads past the page cache: where an fsync failed, the device still has the old contents.
+    pub(crate) fn read_direct(&mut self, file: FileNo, at: u64, len: u64) -> Chunks {
+        self.inodes.get_mut(&file).map_or_else(Chunks::new, |inode| inode.read_direct(at, len))
+    }
+
     /// Whether a read of this range finds what a fault harmed and nobody mended.
     pub fn meets_harm(&self, file: FileNo, at: u64, len: u64) -> bool {
         let find = |inode: &Inode| inode.meets_harm(at, at.saturating_add(len));

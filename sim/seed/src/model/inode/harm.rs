@@ -162,6 +162,29 @@ impl Inode {
         self.emerge(Shows::Now)
     }
 
+    /// Reads past the page cache: where an fsync failed, the device still has the old contents. Not modelled:
+    /// other latent damage stays hidden, as if it happened only when it shows.
+    pub fn read_direct(&mut self, at: u64, len: u64) -> Chunks {
+        let cached = self.read(at, len);
+        let unwritten = self.latents.unwritten(at, at + cached.len());
+        if unwritten.is_empty() {
+            return cached;
+        }
+        let cached = cached.to_bytes();
+        let mut stored = cached.to_vec();
+        for latent in unwritten {
+            let Held::Bytes(old) = latent.held else { continue };
+            stored[(latent.at - at) as usize..][..latent.len as usize].fill(0);
+            for (offset, part) in old {
+                stored[(offset - at) as usize..][..part.len()].copy_from_slice(&part);
+            }
+        }
+        // Bytes that the failed write would not have changed are durable, and the reader now knows it.
+        let equal = stored.iter().zip(&cached).take_while(|(a, b)| a == b).count();
+        self.latents.forget_unwritten(at, at + equal as u64);
+        stored.into()
+    }
+
     /// The device never sees the last `count` changes.
     pub fn lose_last(&mut self, count: usize, cause: Cause) {
         let from = self.log.len() - count.min(self.log.len());
