@@ -111,6 +111,7 @@ pub(crate) type Reply = Answer<Applied>;
 pub(crate) struct Waiter {
     pub(crate) index: u64,
     pub(crate) term: u64,
+    pub(crate) bytes: u64,
     pub(crate) reply: Reply,
 }
 

@@ -108,9 +108,10 @@ host::settings! {
         /// given up, and the peer dialled anew; 0 is twice the upper election timeout, and a second
         /// at least.
         link_timeout: Duration = "0ns", "0ns..1h";
-        /// Proposals and reads that may wait at a leader; more are refused. Those whose clients have given up
-        /// count too, which no limit of a connection sees.
-        max_waiters: u64 = "100000", "1..1000000000";
+        /// Proposals and reads that may wait at a leader, including those whose clients have given up.
+        /// Together they may hold 32 KiB for each of this number (64 MiB by default), plus one proposal of
+        /// any size. Further requests are refused.
+        max_waiters: u64 = "2048", "1..1000000000";
         /// Unacknowledged log bytes that a leader sends ahead to one follower.
         max_inflight: Size = "4MB", "1KB..1GB";
         /// Log bytes in one append message; a single larger entry still goes.

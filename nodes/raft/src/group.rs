@@ -7,8 +7,10 @@
 //! campaigns), so that a seed decides it and one more message shifts nothing.
 
 mod abstains;
+mod admission;
 mod alone;
 mod asking;
+mod defer;
 mod emptied;
 mod hangs;
 mod late;
@@ -35,6 +37,7 @@ use crate::log::LogStore;
 use crate::members::Membership;
 use crate::plants::Plants;
 use abstains::Abstains;
+use admission::Applying;
 use asking::Asking;
 pub(crate) use members::ChangeReply;
 use members::{Change, Farewell};
@@ -86,10 +89,11 @@ pub(crate) struct Group {
     /// This turn's proposals.
     pub(crate) proposals: Vec<(Entry, Reply)>,
     pub(crate) waiters: VecDeque<Waiter>,
-    /// Proposers that went to the state machine with their entries: up to which index, and how many so far.
-    applying: VecDeque<(u64, usize)>,
-    /// How many of them it has answered.
-    answered: usize,
+    /// Proposals that went to the state machine, and their number.
+    applying: VecDeque<Applying>,
+    applying_count: usize,
+    /// The size of the proposals in `waiters` and `applying`.
+    waiting_bytes: u64,
     /// Readers without a read index yet.
     reading: Vec<ReadReply>,
     /// When the first of them came.
@@ -122,6 +126,7 @@ pub(crate) struct Group {
     change: Option<Change>,
     /// How far this leader, which is to be no voter, has come with leaving.
     farewell: Option<Farewell>,
+    deferral: Option<defer::Deferral>,
     late: late::Late,
     hangs: hangs::Hangs,
 }
@@ -163,7 +168,8 @@ impl Group {
             proposals: Vec::new(),
             waiters: VecDeque::new(),
             applying: VecDeque::new(),
-            answered: 0,
+            applying_count: 0,
+            waiting_bytes: 0,
             reading: Vec::new(),
             reading_since: now,
             asked: VecDeque::new(),
@@ -181,6 +187,7 @@ impl Group {
             membership: Membership::default(),
             change: None,
             farewell: None,
+            deferral: None,
             late: late::Late::new(config.append_timeout),
             hangs: hangs::Hangs::new(config.disk_patience()),
         }
@@ -229,7 +236,11 @@ impl Group {
 
     /// One tick. True if it may have made work.
     pub(crate) fn tick(&mut self, host: &Host, now: Mono) -> bool {
-        if self.stands_still() || self.waits_for_ever() || self.catches_up() {
+        if self.stands_still()
+            || self.waits_for_ever()
+            || self.catches_up()
+            || self.is_deferring(now)
+        {
             return false;
         }
         if self.votes_alone(host, now) {
@@ -256,7 +267,10 @@ impl Group {
     /// A message from a peer.
     pub(crate) fn step(&mut self, host: &Host, now: Mono, mut message: Message) {
         use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
-        if self.holds(&message) || self.abstains_from(&message) {
+        if self.holds(&message)
+            || self.abstains_from(&message)
+            || self.competes_with_deferral(now, &message)
+        {
             return;
         }
         let orders = message.get_msg_type() == MessageType::MsgTimeoutNow;
@@ -272,6 +286,7 @@ impl Group {
             return;
         }
         self.notes_repetition(host, &message);
+        self.consider_deferring(now, &message);
         let protest = self.protests(&message);
         self.counts_learner(&mut message);
         self.stamps(host, now, &mut message);
@@ -376,7 +391,7 @@ impl Group {
         if self.proposals.is_empty() {
             return;
         }
-        let room = if self.is_leader() { self.room() } else { usize::MAX };
+        let room = if self.is_leader() { self.admissible() } else { usize::MAX };
         for (_, reply) in self.proposals.drain(room.min(self.proposals.len())..) {
             reply.give(Err(ProposeError::Dropped));
         }
@@ -391,6 +406,7 @@ impl Group {
             }
             return;
         }
+        let sizes: Vec<u64> = entries.iter().map(admission::size_of).collect();
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
         message.from = self.raw.raft.id;
@@ -400,8 +416,9 @@ impl Group {
         if accepted {
             let last = self.raw.raft.raft_log.last_index();
             let first = last + 1 - replies.len() as u64;
-            let waiter = |(index, reply)| Waiter { index, term, reply };
-            self.waiters.extend((first..).zip(replies).map(waiter));
+            self.waiting_bytes += sizes.iter().sum::<u64>();
+            let waiter = |((index, reply), bytes)| Waiter { index, term, bytes, reply };
+            self.waiters.extend((first..).zip(replies).zip(sizes).map(waiter));
         } else {
             // Raft takes all entries of a message or none, so these are in no log.
             replies.into_iter().for_each(|reply| reply.give(Err(ProposeError::Dropped)));
@@ -415,7 +432,9 @@ impl Group {
         if n == 0 {
             return Vec::new();
         }
-        self.applying.push_back((index, self.handed_over() + n));
+        let bytes = self.waiters.range(..n).map(|waiter| waiter.bytes).sum();
+        self.applying.push_back(Applying { index, count: n, bytes });
+        self.applying_count += n;
         self.waiters.drain(..n).collect()
     }
 
@@ -429,6 +448,7 @@ impl Group {
         }
         while self.waiters.back().is_some_and(|w| w.index >= first && w.term < term) {
             let waiter = self.waiters.pop_back().expect("looked at above");
+            self.waiting_bytes -= waiter.bytes;
             waiter.reply.give(Err(ProposeError::Stopped));
         }
     }

@@ -197,3 +197,91 @@ fn a_candidate_asks_ahead_of_its_disk_unless_that_hangs() {
     assert!(node.asked() > 0);
     assert!(asked(&mut node, 31) > 0);
 }
+
+#[test]
+fn a_leader_bounds_the_number_and_the_bytes_of_waiting_proposals() {
+    // 2,048 requests or 64 MiB by default; the last proposal may exceed the bytes.
+    for (size, admitted) in [(10, 2048), (2_000_000, 34)] {
+        let mut node = Node::new(&[("pre_vote", "off")]);
+        node.leads();
+        let data = Bytes::from(vec![7; size]);
+        let context = crate::chain::seal(b"", crc32fast::hash(&data));
+        let (refusals, refused) = channel();
+        let propose = || {
+            let refusals = refusals.clone();
+            let reply = Answer::new(move |outcome| {
+                if matches!(outcome, Err(ProposeError::Dropped)) {
+                    refusals.send(()).unwrap();
+                }
+            });
+            Input::Propose { group: 1, context: context.clone(), data: data.clone(), reply }
+        };
+        node.gets((0..admitted + 5).map(|_| propose()).collect());
+        assert_eq!(refused.try_iter().count(), 5, "{size} bytes");
+
+        node.writes();
+        node.peers_write();
+        node.gets(vec![propose()]);
+        assert_eq!(refused.try_iter().count(), 1, "committed, but not applied");
+
+        let index = node.driver.groups[0].committed;
+        node.gets(vec![Input::Applied { group: 1, index }]);
+        node.gets((0..admitted).map(|_| propose()).collect());
+        assert_eq!(refused.try_iter().count(), 0, "all room is free again");
+    }
+}
+
+/// A request for a vote, from a node whose log ends at `index`.
+fn vote_request(term: u64, index: u64) -> Message {
+    Message { term, index, log_term: u64::from(index > 0), ..Message::default() }
+}
+
+#[test]
+fn a_stale_member_defers_once_per_term_to_an_unknown_candidate_with_a_longer_log() {
+    // n4 is no voter as far as this node knows.
+    let campaigning = |from, index| {
+        let mut node = Node::new(&[("pre_vote", "off")]);
+        node.until(|node| node.said("candidate") == 1, |node| node.after(10 * MS));
+        node.writes();
+        node.hears(MessageType::MsgRequestVote, from, vote_request(1, index));
+        (0..31).for_each(|_| node.after(10 * MS));
+        node
+    };
+    assert!(campaigning(2, 9).said("candidate") > 1, "a voter sees this node's terms");
+    assert!(campaigning(4, 0).said("candidate") > 1, "its log is no longer");
+
+    let mut node = campaigning(4, 9);
+    node.hears(MessageType::MsgRequestVote, 4, vote_request(2, 9));
+    assert_eq!((node.said("candidate"), node.driver.groups[0].raw.raft.vote), (1, 4));
+
+    // The candidate never hears the answer, and repeats itself.
+    let mut node = campaigning(4, 9);
+    for _ in 0..31 {
+        node.hears(MessageType::MsgRequestVote, 4, vote_request(1, 9));
+        node.after(10 * MS);
+    }
+    assert_eq!(node.said("candidate"), 2);
+}
+
+#[test]
+fn a_deferring_member_keeps_its_vote_from_candidates_with_shorter_logs() {
+    let mut node = Node::new(&[("pre_vote", "off")]);
+    node.until(|node| node.said("candidate") == 1, |node| node.after(10 * MS));
+    node.writes();
+    node.hears(MessageType::MsgRequestVote, 4, vote_request(1, 9));
+    node.hears(MessageType::MsgRequestVote, 2, vote_request(2, 3));
+    node.hears(MessageType::MsgRequestVote, 4, vote_request(2, 9));
+    assert_eq!(node.driver.groups[0].raw.raft.vote, 4);
+}
+
+#[test]
+fn a_removed_member_does_not_restart_a_voters_election_timer() {
+    let mut node = Node::new(&[("pre_vote", "off"), ("check_quorum", "off")]);
+    node.leads();
+    for term in 2..6 {
+        node.hears(MessageType::MsgRequestVote, 4, vote_request(term * 10, 0));
+        node.writes();
+        node.after(140 * MS);
+    }
+    assert!(node.said("candidate") > 1);
+}

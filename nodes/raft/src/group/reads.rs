@@ -19,8 +19,6 @@ use crate::plants::Plants;
 
 /// Read indices that raft-rs is asked for before it has answered one of them.
 const UNSETTLED_MAX: u64 = 256;
-/// By how many waiters have to be more before that is stated again.
-const WAITERS_STEP: usize = 32;
 
 impl Group {
     /// Reads that had no answer yet must be asked of somebody else; proposals may still succeed.
@@ -107,32 +105,6 @@ impl Group {
         }
     }
 
-    /// How many wait here for a majority or for the state machine.
-    fn waiting(&self) -> usize {
-        let asked: usize = self.asked.iter().map(|(_, _, replies)| replies.len()).sum();
-        let writers = self.waiters.len() + self.handed_over() - self.answered;
-        writers + self.reading.len() + asked + self.behind.len()
-    }
-
-    /// How many proposers have gone to the state machine in this boot.
-    pub(super) fn handed_over(&self) -> usize {
-        self.applying.back().map_or(self.answered, |(_, so_far)| *so_far)
-    }
-
-    /// How many more may.
-    pub(super) fn room(&self) -> usize {
-        (self.config.max_waiters as usize).saturating_sub(self.waiting())
-    }
-
-    /// States how many wait here, when they have become clearly more than ever before.
-    pub(crate) fn state_waiters(&mut self, host: &Host) {
-        let count = self.waiting();
-        if count >= self.stated_waiters + WAITERS_STEP {
-            self.stated_waiters = count;
-            host.emit(RaftEvent::WaitersGrew { group: self.id, count: count as u64 });
-        }
-    }
-
     /// The leader is still the leader: all reads asked for under that number may read at `index`.
     pub(crate) fn confirmed(&mut self, context: &[u8], index: u64) {
         let Ok(number) = context.try_into().map(u64::from_le_bytes) else { return };
@@ -151,17 +123,13 @@ impl Group {
 
     /// Everybody who waits learns that nobody here can say what will become of it.
     pub(crate) fn lets_go(&mut self) {
-        self.waiters.clear();
+        self.waiting_bytes -= self.waiters.drain(..).map(|waiter| waiter.bytes).sum::<u64>();
         self.behind.clear();
     }
 
     /// Lets readers go whose index the state machine has reached; proposers it has answered itself.
     pub(crate) fn release_reads(&mut self) {
-        while let Some((_, so_far)) =
-            self.applying.pop_front_if(|(index, _)| *index <= self.applied)
-        {
-            self.answered = so_far;
-        }
+        self.release_applied();
         let applied = if self.plants.read_before_applied { u64::MAX } else { self.applied };
         let due = self.behind.extract_if(.., |(index, _)| *index <= applied);
         if self.plants.neutral_reads_in_reverse {

@@ -2,7 +2,8 @@
 //! go on. Figure 2 of the paper restarts it when a leader is heard, when a vote is granted and when an
 //! election begins; the library also does with every message of a later term, granted or not, and when
 //! a majority has refused. With equal logs that is nearly the same. Where logs differ, a candidate that
-//! cannot win holds up those that can, each time it asks.
+//! cannot win holds up those that can, each time it asks. Messages from a node that is not a voter
+//! follow the paper under either setting.
 //!
 //! Source: figure 2 of the Raft paper; section 9.5 of Ongaro's dissertation on voters that refuse.
 
@@ -26,7 +27,10 @@ impl Group {
     pub(super) fn timer_before(&self, message: &Message) -> Option<Timer> {
         use MessageType::{MsgRequestVote, MsgRequestVoteResponse};
         let raft = &self.raw.raft;
-        if self.config.timer_restarts == TimerRestarts::NewTerm || raft.state == StateRole::Leader {
+        // A removed member that does not know it campaigns forever, and would hold up every voter.
+        let restarts = self.config.timer_restarts == TimerRestarts::NewTerm
+            && self.membership.votes(message.from);
+        if restarts || raft.state == StateRole::Leader {
             return None;
         }
         let asks = match message.get_msg_type() {

@@ -1,0 +1,68 @@
+//! Elections between nodes that disagree about who the voters are, without pre-vote.
+//!
+//! A node that missed a membership change campaigns among the old voters. The candidate that can win may not be
+//! one of them, so it does not see those campaigns raise the term. If it needs the stale node's vote, each of its
+//! requests finds that the stale node has already voted for itself in that term, and only luck ends the race.
+//!
+//! So a node without a leader defers to a candidate that is not among its voters and has a longer log. It stops
+//! its election timer for one upper election timeout, which is enough for the candidate to learn the term from
+//! the rejection and ask again. Meanwhile it ignores candidates with shorter logs, which would raise the term too.
+//!
+//! This only delays timers and drops messages, so it cannot affect safety. A node defers at most once per term,
+//! so a candidate that never hears the answer cannot keep it from campaigning. Section 4.2.3 of Ongaro's
+//! dissertation describes the opposite case, in which a removed server disrupts a leader.
+
+use host::Mono;
+use raft::eraftpb::{Message, MessageType};
+
+use super::Group;
+
+/// The most recent time that this node deferred to a candidate.
+#[derive(Clone, Copy)]
+pub(super) struct Deferral {
+    /// This node's term at that time. A new term ends the deferral.
+    term: u64,
+    until: Mono,
+    /// The term and index of the candidate's last entry.
+    log: (u64, u64),
+}
+
+impl Group {
+    fn deferral_in_force(&self, now: Mono) -> Option<Deferral> {
+        let raft = &self.raw.raft;
+        self.deferral.filter(|d| d.term == raft.term && now < d.until && raft.leader_id == 0)
+    }
+
+    /// Whether the election timer is stopped for another candidate.
+    pub(super) fn is_deferring(&self, now: Mono) -> bool {
+        self.deferral_in_force(now).is_some()
+    }
+
+    /// Whether the message asks for the vote that this node is keeping for a candidate with a longer log.
+    pub(super) fn competes_with_deferral(&self, now: Mono, message: &Message) -> bool {
+        message.get_msg_type() == MessageType::MsgRequestVote
+            && self
+                .deferral_in_force(now)
+                .is_some_and(|d| (message.log_term, message.index) < d.log)
+    }
+
+    /// Starts a deferral if the message calls for one. Called before Raft steps the message.
+    pub(super) fn consider_deferring(&mut self, now: Mono, message: &Message) {
+        let raft = &mut self.raw.raft;
+        if message.get_msg_type() != MessageType::MsgRequestVote
+            || self.membership.votes(message.from)
+            || raft.leader_id != 0
+            // A request of a later term is granted immediately.
+            || message.term > raft.term
+            || self.deferral.is_some_and(|d| d.term == raft.term)
+        {
+            return;
+        }
+        let log = (message.log_term, message.index);
+        if log > (raft.raft_log.last_term(), raft.raft_log.last_index()) {
+            let until = now + self.config.election_timeout.max;
+            self.deferral = Some(Deferral { term: raft.term, until, log });
+            raft.election_elapsed = 0;
+        }
+    }
+}
