@@ -23,6 +23,7 @@ mod leases;
 mod lint;
 mod measured;
 mod operations;
+mod origins;
 mod pages;
 mod planted;
 mod plants;

@@ -29,6 +29,7 @@ fn the_failing_page_of_a_plant() {
     assert_eq!(output.status.code(), Some(1));
     let mask = |line: &str| match line.split_once("; digest ") {
         Some((before, _)) => format!("{before}; digest ............\n"),
+        None if line.starts_with("  origin ") => "  origin     ............\n".to_string(),
         None => format!("{line}\n"),
     };
     let masked: String = stdout(&output).trim_end().lines().map(mask).collect();

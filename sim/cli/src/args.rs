@@ -13,6 +13,7 @@ use host::unit::{Ratio, Size};
 use kernel::branch::Branch;
 
 use crate::merge::Merge;
+use crate::origin::Origin;
 use crate::seeds::{Shard, shard};
 use crate::worker::Worker;
 
@@ -99,6 +100,21 @@ pub enum Command {
     RealMember(crate::compare::MemberArgs),
 }
 
+impl Command {
+    /// What the user typed to change the run, for commands that run one scenario.
+    pub fn changes(&mut self) -> Option<&mut Changes> {
+        match self {
+            Command::Run(args) => Some(&mut args.changes),
+            Command::Verify(args) => Some(&mut args.changes),
+            Command::State(args) => Some(&mut args.changes),
+            Command::Cause(args) => Some(&mut args.changes),
+            Command::Shrink(args) => Some(&mut args.changes),
+            Command::Sweep(args) => Some(&mut args.changes),
+            _ => None,
+        }
+    }
+}
+
 /// For whom the output is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -164,9 +180,12 @@ pub struct Changes {
     /// Another value for a key that `show` prints, or its last part if unambiguous; several may follow.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
     pub sets: Vec<(String, String)>,
-    /// A plan file that replaces the scenario's faults; its seed is the default of `--seed`.
+    /// A plan file that replaces the scenario's faults; its seed, injected bugs and settings apply too.
     #[arg(long, value_name = "FILE")]
     pub plan: Option<PathBuf>,
+    /// Ignore the injected bugs, settings, muted checks and interleaving that the plan was recorded with.
+    #[arg(long, requires = "plan")]
+    pub faults_only: bool,
     /// Plant a defect; may be given several times.
     #[arg(long = "plant", value_name = "WORD")]
     pub plants: Vec<String>,
@@ -191,6 +210,9 @@ pub struct Run {
     pub seed: Option<u64>,
     #[command(flatten)]
     pub changes: Changes,
+    /// The build that recorded this seed as failing, as CI reports give it; warns if it does not fail here.
+    #[arg(long, value_name = "VERSION:BUILD:SCENARIO", value_parser = Origin::parse)]
+    pub recorded_by: Option<Origin>,
     /// Write the faults that fired to a plan file, which replays them exactly.
     #[arg(long, value_name = "FILE")]
     pub keep_plan: Option<PathBuf>,
@@ -417,6 +439,7 @@ impl Changes {
         if let Some(branch) = self.branch {
             add("--branch", branch.to_string());
         }
+        out.extend((self.faults_only && self.plan.is_some()).then(|| "--faults-only".to_string()));
         out
     }
 }

@@ -130,7 +130,9 @@ fn split(words: &[String]) -> Result<[Typed; 2], Failure> {
             Failure::usage(e.to_string().trim_end().trim_start_matches("error: ").to_string())
         })
     });
-    Ok([a?, b?])
+    let mut sides = [a?, b?];
+    sides.iter_mut().for_each(|side| crate::replay::apply_plan(&mut side.changes));
+    Ok(sides)
 }
 
 fn side(session: &Session, typed: &Typed) -> Result<Side, Failure> {

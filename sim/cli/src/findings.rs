@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use host::text::is_toml;
 use kernel::outcome::exit;
 
+use crate::origin::{self, Origin};
 use crate::session::{Failure, Session, writable, write_whole};
 use crate::summary::Summary;
 use crate::terminal::{Paint, err};
@@ -64,6 +65,8 @@ struct Suite {
     file: Option<String>,
     /// Which seeds, and under what changes.
     asked: String,
+    /// The build that ran the seeds, if it is this one.
+    origin: Option<Origin>,
     verdict: &'static str,
     passed: u64,
     seconds: f64,
@@ -151,7 +154,12 @@ impl Findings {
         };
         write(junit, &|| forms::junit(&self.suites))?;
         write(markdown, &|| self.suites.iter().map(forms::markdown).collect())?;
-        write(failed_seeds, &|| self.suites.iter().map(|s| forms::seeds(s, self.several)).collect())
+        write(failed_seeds, &|| {
+            self.suites.iter().map(|s| forms::seeds(s, self.several)).collect()
+        })?;
+        let origins =
+            self.suites.iter().filter_map(|s| Some((s.name.as_str(), s.origin.as_ref()?)));
+        failed_seeds.as_ref().map_or(Ok(()), |path| origin::write_beside(path, origins))
     }
 
     fn suite(&self, summary: &Summary<'_>, seconds: f64, whole: i32) -> Suite {
@@ -162,7 +170,7 @@ impl Findings {
                 kind: kind.clone(),
                 seeds: alike.seeds.clone(),
                 reason: alike.first.text.clone(),
-                command: summary.again(&alike.first.failed),
+                command: summary.again_elsewhere(&alike.first.failed),
                 known,
                 excused: known && self.args.new_only,
             }
@@ -176,6 +184,7 @@ impl Findings {
             name: scenario.name.clone(),
             file: is_toml(asked).then(|| asked.to_string()).or(own),
             asked: format!("seeds {}{}", summary.seeds, summary.changes.typed()),
+            origin: summary.origin.clone(),
             verdict: summary.judgement().1,
             passed: tally.seeds - tally.failed,
             seconds,

@@ -5,8 +5,8 @@
 //! is mended it `passes`, and is a regression test from then on. A plan with a plant is a regression test of
 //! the net: it must go on failing, and is `caught`.
 //!
-//! The envelope says of what a plan is: the tool, the sources of nodes and simulator, the lock file, the
-//! values of the scenario. Where nothing of that has changed, a plan that does not fail is a run that did
+//! The envelope says of what a plan is: the version and build, the sources of nodes and simulator, the lock file,
+//! the values of the scenario. Where nothing of that has changed, a plan that does not fail is a run that did
 //! not come back: `escaped`, or `passes`, and the sweep fails (exit 4). Where something has, the same
 //! faults at the same times may miss by a little what they hit before; the plan is then tried under other
 //! interleavings too. A failure only `passes` if it fails under none of them; plans that pass share a number
@@ -35,7 +35,7 @@ use kernel::shrink::Failure as Kind;
 use serde_json::{Value, json};
 
 use crate::args::{Changes, quoted};
-use crate::ledger::program;
+use crate::origin::Origin;
 use crate::session::{Failure, Session, worst, write_whole};
 use crate::table::{row, table};
 use crate::terminal::Paint;
@@ -181,7 +181,7 @@ fn differing(kept: &BTreeMap<String, String>, now: &BTreeMap<String, String>) ->
 }
 
 /// KEY=VALUE.
-fn split(set: &str) -> Option<(String, String)> {
+pub fn split(set: &str) -> Option<(String, String)> {
     set.split_once('=').map(|(key, value)| (key.to_string(), value.to_string()))
 }
 
@@ -260,6 +260,7 @@ fn one(
     let mut changes = Changes {
         sets: expect.sets.iter().filter_map(|set| split(set)).collect(),
         plan: None,
+        faults_only: false,
         plants: expect.plants.clone(),
         mute: expect.mute.clone(),
         interleaving: expect.weave,
@@ -386,10 +387,6 @@ fn safe(word: &str) -> String {
 
 /// What the outcome of a plan depends on: hashes by name.
 pub fn envelope(root: &Path, scenario: &Scenario) -> Result<BTreeMap<String, String>, Failure> {
-    let mut values = Digest::default();
-    for e in &scenario.effective {
-        values.add(|b| b.extend_from_slice(format!("{}={}", e.key, e.value).as_bytes()));
-    }
     let mut sources = Vec::new();
     for folder in SOURCES {
         walk(&root.join(folder), &mut sources);
@@ -407,15 +404,15 @@ pub fn envelope(root: &Path, scenario: &Scenario) -> Result<BTreeMap<String, Str
     };
     let lock = root.join("Cargo.lock");
     let lock = if lock.exists() { hash(&[lock])? } else { "none".to_string() };
-    let nodes = match sources.is_empty() {
-        true => {
-            program().map_err(|e| Failure::io(Path::new("this program"), &e))?[..16].to_string()
-        }
-        false => hash(&sources)?,
-    };
-    let tool = env!("CARGO_PKG_VERSION").to_string();
-    let scenario = values.hex()[..16].to_string();
-    let parts = [("tool", tool), ("nodes", nodes), ("lock", lock), ("scenario", scenario)];
+    let Origin { version, build, scenario } = Origin::here(scenario);
+    let nodes = if sources.is_empty() { build.clone() } else { hash(&sources)? };
+    let parts = [
+        ("tool", version),
+        ("build", build),
+        ("nodes", nodes),
+        ("lock", lock),
+        ("scenario", scenario),
+    ];
     Ok(parts.map(|(name, hash)| (name.to_string(), hash)).into())
 }
 

@@ -268,6 +268,7 @@ pub fn envelope(scenario: &Scenario, options: &Options) -> Result<Value, Failure
         "tool": env!("CARGO_PKG_VERSION"),
         "program": program().map_err(|e| Failure::io(Path::new("this program"), &e))?,
         "scenario": scenario.name,
+        "scenario_hash": crate::origin::Origin::here(scenario).scenario,
         "contents": contents(scenario, options),
     }))
 }

@@ -46,6 +46,7 @@ mod log;
 mod machine;
 mod man;
 mod merge;
+mod origin;
 mod other_build;
 mod plane;
 mod plants;
@@ -53,6 +54,7 @@ mod probe;
 mod process;
 mod progress;
 mod record;
+mod replay;
 mod report;
 mod reproduce;
 mod run;
@@ -100,7 +102,10 @@ pub fn main(registry: Registry) -> i32 {
         Ok(arguments) => arguments,
         Err(error) => return refuse(&error),
     };
-    let command = arguments.command.unwrap_or_else(|| Command::Tour(Tour::default()));
+    let mut command = arguments.command.unwrap_or_else(|| Command::Tour(Tour::default()));
+    if let Some(changes) = command.changes() {
+        replay::apply_plan(changes);
+    }
     let session = Session::new(kernel::run::leak(registry));
     match dispatch(&session, command) {
         Ok(code) => code,
@@ -154,7 +159,11 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Failure> {
 /// Help and version are results; everything else that clap objects to is wrong usage.
 fn refuse(error: &clap::Error) -> i32 {
     match error.kind() {
-        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
+        ErrorKind::DisplayVersion => {
+            terminal::out(&format!("{}build {}\n", error.render(), origin::build()));
+            exit::OK
+        }
+        ErrorKind::DisplayHelp => {
             terminal::out(&error.render().to_string());
             exit::OK
         }

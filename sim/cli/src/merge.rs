@@ -21,11 +21,12 @@ use kernel::run::Options;
 use serde_json::{Value, json};
 
 use crate::again::judged;
-use crate::args::{Arguments, Command, Format, Sweep, quoted, seeds, share};
+use crate::args::{Arguments, Changes, Command, Format, Sweep, quoted, seeds, share};
 use crate::findings::{self, Findings};
 use crate::html::SweepPage;
 use crate::kept;
 use crate::ledger::{Foreign, Ledger, Lines, alike, envelope, look};
+use crate::origin::Origin;
 use crate::other_build::{self, OtherBuild};
 use crate::seeds::{Seeds, Shard, shard};
 use crate::session::{Failure, Session, worst};
@@ -81,7 +82,9 @@ pub fn merge(session: &Session, args: &Merge) -> Result<i32, Failure> {
     let union = union(args)?;
     let sweep = asked(&union.envelope)?;
     let scenario = session.scenario(&sweep.scenario, &sweep.changes.sets)?;
-    let options = session.options(&scenario, Some(0), &sweep.changes, trace(sweep.coverage))?;
+    // The stored arguments already include whatever the sweep took from its plan.
+    let changes = Changes { faults_only: true, ..sweep.changes.clone() };
+    let options = session.options(&scenario, Some(0), &changes, trace(sweep.coverage))?;
     let options = Options { explore: explored(&sweep, &scenario, session)?, ..options };
     let now = envelope(&scenario, &options)?;
     let other = other_build(&union.envelope, &now, &args.dirs[0], &scenario.name)?;
@@ -106,6 +109,7 @@ pub fn merge(session: &Session, args: &Merge) -> Result<i32, Failure> {
     let found = worst([beside, tally.exit_code(&scenario)]);
     let code = if union.empty.is_empty() { found } else { exit::DATA };
     let seconds = begun.elapsed().as_secs_f64();
+    let origin = other.is_none().then(|| Origin::here(&scenario));
     let summary = Summary {
         asked: &sweep.scenario,
         program: session.registry.program(),
@@ -116,12 +120,14 @@ pub fn merge(session: &Session, args: &Merge) -> Result<i32, Failure> {
         notes: &notes,
         kept: kept::told(&replayed, Paint::Off),
         code,
+        origin: origin.clone(),
     };
     match args.format {
         Format::Json => {
             notes.iter().for_each(|note| err(&format!("{note}\n")));
             let mut summary = tally.summary(&scenario, seconds, code);
             summary["summary"]["kept"] = kept::json(&replayed);
+            summary["summary"]["origin"] = serde_json::json!(origin);
             other_build::tell(&mut summary, other.as_ref());
             out(&format!("{summary}\n"));
         }

@@ -14,6 +14,7 @@ use kernel::scenario::{Scenario, Symptom};
 
 use crate::args::quoted;
 use crate::idle;
+use crate::origin::Origin;
 use crate::session::Session;
 use crate::story;
 use crate::table::{explained, row, table, wrapped};
@@ -347,6 +348,9 @@ impl<'a> Page<'a> {
             percent(o.poll_tax_ppm),
         ));
         text.push_str(&self.tax());
+        if o.class.is_some() && self.digest == Digest::Shown {
+            text.push_str(&format!("  origin     {}\n", Origin::here(self.scenario)));
+        }
         let (program, asked) = (self.registry.program(), quoted(self.asked));
         let (seed, typed) = (o.seed, &self.typed);
         text.push_str(&format!(

@@ -20,6 +20,7 @@ use kernel::plan::Plan;
 use kernel::registry::Registry;
 use kernel::run::{Options, run_before};
 use kernel::scenario::Scenario;
+use serde_json::json;
 
 use crate::args::{Format, Run, TraceLevel};
 use crate::cause;
@@ -28,8 +29,10 @@ use crate::fleet::locked;
 use crate::html;
 use crate::interrupt::Interrupt;
 use crate::log;
+use crate::origin::Origin;
 use crate::progress::{Progress, meanwhile};
 use crate::record::{Film, History, Perfetto, Recorder};
+use crate::replay::{self, Replay};
 use crate::report::Page;
 use crate::session::{Failure, Session, known, writable, write_whole};
 use crate::story;
@@ -55,7 +58,8 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
     let cure = cure.map(|cure| with_progress(session, &cure, &base, None)).transpose()?;
     if let Some(path) = &args.keep_plan {
         let plan = options.plan.clone().unwrap_or_default();
-        let kept = kept(Plan { branch: options.branch, ..plan }, &outcome);
+        let expect = replay::expectation(session, &args.changes, &scenario, &outcome)?;
+        let kept = Plan { expect, ..kept(Plan { branch: options.branch, ..plan }, &outcome) };
         write_whole(path, &kept.artifact())?;
         err(&format!("plan kept in {}\n", path.display()));
     }
@@ -73,8 +77,19 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
         write_whole(path, &html::run(&Page { paint: Paint::Off, ..page.clone() }, film))?;
         err(&format!("report written to {}\n", path.display()));
     }
+    let expect = options.plan.as_ref().and_then(|plan| plan.expect.as_ref());
+    let replay = Replay::of(args, expect, &scenario, &outcome);
     match args.format {
-        Format::Json => out(&format!("{}\n", outcome.json(cure.as_ref()))),
+        Format::Json => {
+            let mut object = outcome.json(cure.as_ref());
+            if outcome.class.is_some() {
+                object["origin"] = json!(Origin::here(&scenario));
+            }
+            if let Some(replay) = &replay {
+                object["replay"] = replay.json();
+            }
+            out(&format!("{object}\n"));
+        }
         // An observed run has a trace though none was asked for.
         Format::Human if options.trace == Trace::Off => {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
@@ -87,6 +102,9 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
             }
             out(&text);
         }
+    }
+    if let Some(warning) = replay.and_then(|replay| replay.warning()) {
+        err(&warning);
     }
     if args.why {
         why(session, args, &scenario, &options, &outcome)?;

@@ -156,6 +156,9 @@ impl Session {
             known(word, self.registry.checks.iter().map(|c| c.word), "there is no check")?;
         }
         let plan = changes.plan.as_deref().map(|path| self.plan(path, scenario)).transpose()?;
+        if let Some(expect) = plan.as_ref().and_then(|plan| plan.expect.as_ref()) {
+            crate::replay::check_applied(changes, expect)?;
+        }
         let planned = plan.as_ref().and_then(|p| p.seed);
         let planned_branch = plan.as_ref().and_then(|p| p.branch);
         let seed = seed_or_default(seed.or(planned)).map_err(Failure::usage)?;

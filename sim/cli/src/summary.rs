@@ -10,6 +10,7 @@ use kernel::scenario::Scenario;
 use crate::args::{Changes, quoted};
 use crate::html::Tone;
 use crate::idle::reasons_of;
+use crate::origin::Origin;
 use crate::report::asked_for;
 use crate::seeds::Seeds;
 use crate::table::{row, table};
@@ -37,6 +38,8 @@ pub struct Summary<'a> {
     pub notes: &'a [String],
     /// The sweep's exit code.
     pub code: i32,
+    /// The build that ran the seeds, if it is this one.
+    pub origin: Option<Origin>,
 }
 
 impl Summary<'_> {
@@ -52,9 +55,10 @@ impl Summary<'_> {
         let (done, all) = (grouped(self.tally.seeds), grouped(seeds.count()));
         let again = if self.code == exit::INTERRUPTED { "; typed again, it goes on" } else { "" };
         let typed = self.changes.typed();
+        let origin = self.origin.as_ref().map_or(String::new(), |o| format!("  origin     {o}\n"));
         format!(
             "{name}   seeds {seeds}  {typed}  {done} of {all} in {seconds:.1} s   {verdict}{again}\n\n\
-             {}{}  results    {}\n\n",
+             {}{}{origin}  results    {}\n\n",
             self.kept,
             self.body(paint),
             kept.display()
@@ -78,6 +82,15 @@ impl Summary<'_> {
     /// What to type to see a failure again.
     pub fn again(&self, failed: &Failed) -> String {
         self.command(if failed.what == Verdict::Flaky.word() { "verify" } else { "run" }, failed)
+    }
+
+    /// The same for a report that is read later, perhaps with another build.
+    pub fn again_elsewhere(&self, failed: &Failed) -> String {
+        let again = self.again(failed);
+        match self.origin.as_ref().filter(|_| failed.what != Verdict::Flaky.word()) {
+            Some(origin) => format!("{again} --recorded-by {}", origin.token()),
+            None => again,
+        }
     }
 
     /// A command for the run that failed.

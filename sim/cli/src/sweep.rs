@@ -41,6 +41,7 @@ use crate::interrupt::Interrupt;
 use crate::kept::{self, Replayed};
 use crate::lanes::jobs;
 use crate::ledger::{Foreign, Ledger, Lines, contents, envelope, sum};
+use crate::origin::{self, Origin};
 use crate::other_build::{self, OtherBuild};
 use crate::process::Launch;
 use crate::progress::Progress;
@@ -64,6 +65,8 @@ struct Order<'a> {
     scenario: Arc<Scenario>,
     options: Options,
     seeds: Seeds,
+    /// With `--seeds-from`: the origin under which those seeds failed.
+    recorded: Option<Origin>,
     /// The first of all that are swept.
     first: bool,
     page: Option<Arc<Mutex<SweepPage>>>,
@@ -105,6 +108,8 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
     let findings =
         Arc::new(Mutex::new(Findings::new(session, &args.findings, args.scenario == ALL)?));
     let listed = args.seeds_from.as_deref().map(host::text::read).transpose()?;
+    let recorded = args.seeds_from.as_deref().map(origin::read_beside).transpose()?;
+    let mut recorded = recorded.unwrap_or_default();
     let mut orders = Vec::new();
     for asked in names {
         let scenario = session.scenario(&asked, &args.changes.sets)?;
@@ -125,6 +130,7 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
             session,
             args,
             asked,
+            recorded: recorded.remove(&scenario.name),
             scenario,
             options,
             seeds,
@@ -218,7 +224,18 @@ impl Order<'_> {
             return Err(board.give_up(failure));
         }
         let code = board.code();
-        Ok(board.finish(code))
+        let code = board.finish(code);
+        self.warn_of_other_origin(board.tally.seeds - board.tally.failed);
+        Ok(code)
+    }
+
+    /// Warns if `passed` of the listed seeds had failed under another build or scenario.
+    fn warn_of_other_origin(&self, passed: u64) {
+        let Some(recorded) = self.recorded.as_ref().filter(|_| passed > 0) else { return };
+        let what = format!("the failure of {passed} of the listed seeds");
+        if let Some(warning) = recorded.not_reproduced(&what, &Origin::here(&self.scenario)) {
+            err(&warning);
+        }
     }
 
     fn board(&self) -> Result<Board, Failure> {
@@ -424,6 +441,7 @@ impl Board {
         self.tell(u64::MAX);
         self.progress.clear();
         let seconds = self.begun.elapsed().as_secs_f64();
+        let origin = self.other.is_none().then(|| Origin::here(&self.scenario));
         let summary = |paint| Summary {
             kept: kept::told(&self.replayed, paint),
             asked: &self.asked,
@@ -434,6 +452,7 @@ impl Board {
             tally: &self.tally,
             notes: &self.notes,
             code,
+            origin: origin.clone(),
         };
         let written = self.page.as_ref().map(|page| lock(page).add(&summary(Paint::Off)));
         // A sweep that was ended from outside has failed as a whole.
@@ -445,6 +464,7 @@ impl Board {
             Format::Json => {
                 let mut summary = self.tally.summary(&self.scenario, seconds, code);
                 summary["summary"]["kept"] = kept::json(&self.replayed);
+                summary["summary"]["origin"] = serde_json::json!(origin);
                 other_build::tell(&mut summary, self.other.as_ref());
                 format!("{summary}\n")
             }

@@ -226,6 +226,7 @@ fn result(
         tally: &tally,
         notes: &[],
         code,
+        origin: None,
     };
     let Range { start, end } = seeds(scenario);
     let text = format!(

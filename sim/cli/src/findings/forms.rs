@@ -4,6 +4,7 @@
 //! Sources: the schema of Ant's JUnit reports, as Jenkins and GitLab read it; GitHub's "Workflow commands".
 
 use super::{Finding, Suite};
+use crate::origin::Origin;
 use crate::table::short;
 use crate::terminal::grouped;
 
@@ -90,11 +91,20 @@ pub fn junit(suites: &[Suite]) -> String {
             "  <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"0\" \
              skipped=\"{skipped}\" time=\"{seconds:.3}\">\n"
         ));
+        text.extend(suite.origin.iter().map(properties));
         text.extend(suite.findings.iter().map(finding));
         text.push_str(&case("sweep", format!("{whole}<system-out>{passed}</system-out>")));
         text.push_str("  </testsuite>\n");
     }
     text + "</testsuites>\n"
+}
+
+fn properties(Origin { version, build, scenario }: &Origin) -> String {
+    let property = |(name, value): (&str, &String)| {
+        format!("      <property name=\"{name}\" value=\"{}\"/>\n", xml(value))
+    };
+    let all = [("version", version), ("build", build), ("scenario_hash", scenario)].map(property);
+    format!("    <properties>\n{}    </properties>\n", all.concat())
 }
 
 /// One line of text as code, whatever backticks it has.
@@ -110,8 +120,9 @@ pub fn markdown(suite: &Suite) -> String {
     let failed: usize = suite.findings.iter().map(|f| f.seeds.len()).sum();
     let all = grouped(suite.passed + failed as u64);
     let (name, asked, failed) = (code(&suite.name), code(&suite.asked), grouped(failed as u64));
+    let origin = suite.origin.as_ref().map_or(String::new(), |origin| format!(" ({origin})"));
     let mut text =
-        format!("## {name}: {}\n\n{asked}: {failed} of {all} failed.\n\n", suite.verdict);
+        format!("## {name}: {}\n\n{asked}: {failed} of {all} failed.{origin}\n\n", suite.verdict);
     for f in suite.findings.iter().take(KINDS_MAX) {
         let (title, reason, command) = (code(&f.title()), code(&f.line()), code(&f.command));
         text.push_str(&format!("- **{title}** in {}\\\n  {reason}\\\n  {command}\n", f.named()));
@@ -164,6 +175,7 @@ mod tests {
             name,
             file,
             asked,
+            origin: None,
             verdict: "FAIL",
             passed: 1,
             seconds: 0.0,

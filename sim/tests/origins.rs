@@ -1,0 +1,99 @@
+//! Stored failures name their build and scenario, and a replay says when either has changed.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::program::{command, root, scratch};
+
+/// Fails in every seed.
+const BUGGY: &str = "sim/tests/mixed.toml --plant log_never_compacted";
+const WARNING: &str = "warning: ";
+
+/// Runs a command line in which `@` is `dir`; returns the exit code, stdout and stderr.
+fn wavetank(dir: &Path, line: &str) -> (i32, String, String) {
+    let line = line.replace('@', &dir.display().to_string());
+    let mut command = command(root(), &line.split_whitespace().collect::<Vec<_>>());
+    let output = command.env("WAVETANK_STATE", dir).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+fn parsed(stdout: &str) -> Value {
+    serde_json::from_str(stdout.lines().last().unwrap()).unwrap()
+}
+
+#[test]
+fn a_plan_replays_with_its_injected_bugs_and_settings() {
+    let dir = scratch("origins_plan");
+    let options = "--set keep_entries=7 --interleaving 3 --mute read_fresh";
+    let (code, first, _) =
+        wavetank(&dir, &format!("run {BUGGY} {options} --keep-plan @/p.toml --format json"));
+    assert_eq!(code, 1);
+
+    let replay = "run sim/tests/mixed.toml --plan @/p.toml --format json";
+    let (code, again, stderr) = wavetank(&dir, replay);
+    let (first, again) = (parsed(&first), parsed(&again));
+    assert_eq!(
+        (code, &again["violations"], &again["origin"]),
+        (1, &first["violations"], &first["origin"])
+    );
+    assert_eq!(
+        (&again["replay"]["same_origin"], &again["replay"]["reproduced"]),
+        (&true.into(), &true.into())
+    );
+    assert!(!stderr.contains(WARNING), "{stderr}");
+
+    let (code, _, stderr) = wavetank(&dir, &format!("{replay} --faults-only"));
+    assert!(code == 0 && stderr.contains("did not recur"), "{stderr}");
+    assert_eq!(wavetank(&dir, "sweep sim/tests/mixed.toml --plan @/p.toml --seeds 0..1").0, 1);
+}
+
+#[test]
+fn a_failure_names_its_origin_in_every_form() {
+    let dir = scratch("origins_forms");
+    let files = "--junit @/j.xml --markdown @/m.md --failed-seeds @/seeds --out @/out";
+    let (_, lines, _) =
+        wavetank(&dir, &format!("sweep {BUGGY} --seeds 0..2 {files} --format json"));
+    let origin = &parsed(&lines)["summary"]["origin"];
+    let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
+    let run = wavetank(&dir, &format!("run {BUGGY}")).1;
+    let sweep = wavetank(&dir, &format!("sweep {BUGGY} --seeds 0..2")).1;
+    for text in
+        [run, sweep, read("j.xml"), read("m.md"), read("seeds.origin"), read("out/envelope.json")]
+    {
+        for part in ["version", "build", "scenario"] {
+            assert!(text.contains(origin[part].as_str().unwrap()), "no {part} in {text}");
+        }
+    }
+    assert!(wavetank(&dir, "--version").1.contains(origin["build"].as_str().unwrap()));
+    assert!(read("j.xml").contains("--recorded-by") && read("seeds") == "0\n1\n");
+}
+
+#[test]
+fn a_failure_of_another_build_does_not_pass_silently() {
+    let dir = scratch("origins_other");
+    for line in [
+        "run swarm --seed 60 --recorded-by 0.1.0:02317c859070018c:46e935ed344169d2",
+        "sweep swarm --seeds-from sim/tests/released/seeds.txt",
+        "run swarm_members --plan faults/plans/swarm_members-leader_within-709531.toml",
+    ] {
+        let (code, _, stderr) = wavetank(&dir, line);
+        assert!(
+            code == 0 && stderr.contains("was recorded with another build"),
+            "{line}: {stderr}"
+        );
+    }
+    let (code, _, stderr) = wavetank(&dir, &format!("run {BUGGY} --recorded-by 0.0.1:a:b"));
+    assert!(code == 1 && !stderr.contains(WARNING), "it recurred: {stderr}");
+}
+
+#[test]
+fn the_plan_of_the_torn_recovery_fails_only_with_the_old_recovery() {
+    let dir = scratch("origins_torn");
+    let run = "run swarm_busy --plan faults/plans/swarm_busy-kernel-703149.toml";
+    assert_eq!(wavetank(&dir, run).0, 0);
+    let (code, page, _) = wavetank(&dir, &format!("{run} --plant recovery_rewrites_tail"));
+    assert!(code == 3 && page.contains("is damaged at byte 0"), "{page}");
+}
