@@ -23,7 +23,7 @@ pub(crate) use clock::MadsimClock;
 use crate::engine::{Engine, Report};
 use crate::history::History;
 use crate::panics::contained;
-use crate::ready::{READY, Runner};
+use crate::ready::{READY, Ready, Runner};
 use crate::shared::Shared;
 use crate::task;
 use crate::world::World;
@@ -55,6 +55,8 @@ pub(crate) fn run(
     }
     // madsim drops a killed task at its next turn. A `Drop` that panics interrupts that pass.
     while contained(|| runtime.block_on(async {})).is_err() {}
+    // A pending timer whose waker holds the clock would keep all timers from being freed.
+    fire_all_timers(runtime);
     (world, history, report)
 }
 
@@ -67,6 +69,7 @@ fn create_node(runtime: &Runtime) -> NodeHandle {
 /// Gives the runner its turn. Returns the report if that turn ends the run.
 #[inline(always)]
 fn turn(shared: Shared, engine: &mut Engine, runner: Runner) -> Option<Report> {
+    READY.with_borrow_mut(Ready::begin_turn);
     let (report, last) = match runner.task() {
         Some(id) => (None, task::turn(shared, id)),
         None => (engine.turn(), false),
@@ -76,8 +79,12 @@ fn turn(shared: Shared, engine: &mut Engine, runner: Runner) -> Option<Report> {
 }
 
 /// Whether a host task ever waited for a madsim timer. madsim does not show its pending timers, so this
-/// fires all of them, which is only possible after the run.
+/// fires them, which is only possible after the run.
 fn any_madsim_timer(runtime: &Runtime) -> bool {
+    fire_all_timers(runtime);
+    READY.with_borrow(Ready::woken_by_madsim)
+}
+
+fn fire_all_timers(runtime: &Runtime) {
     runtime.block_on(async { madsim::time::advance(clock::FOREVER) });
-    READY.with_borrow(|ready| ready.woken_by_madsim())
 }

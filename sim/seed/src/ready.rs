@@ -107,7 +107,7 @@ impl Ready {
         // picks its main task.
         rng.gen_range(0..365 * 24 * 3600_u64);
         rng.gen_range(0..1_usize);
-        *self = Ready { states: vec![State::Runs], rng: Some(rng), in_turn: true, ..Ready::new() };
+        *self = Ready { states: vec![State::Runs], rng: Some(rng), ..Ready::new() };
     }
 
     fn rng(&mut self) -> &mut Xoshiro256PlusPlus {
@@ -171,14 +171,18 @@ impl Ready {
         self.queue.is_empty()
     }
 
-    /// Samples one of the ready runners, whose turn begins.
+    /// Samples one of the ready runners for the next turn.
     pub fn pick(&mut self) -> Runner {
         let count = self.queue.len();
         let place = self.rng().gen_range(0..count);
-        self.in_turn = true;
         let runner = self.queue.swap_remove(place);
         self.states[runner.0] = State::Runs;
         runner
+    }
+
+    /// The runner that was picked is about to be polled.
+    pub fn begin_turn(&mut self) {
+        self.in_turn = true;
     }
 
     /// A turn is over; it may have been the runner's last.

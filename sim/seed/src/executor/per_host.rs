@@ -55,14 +55,16 @@ pub(super) fn run(
         let finished = poll_fn(|cx| {
             let mut dispatcher = dispatcher.lock().expect("a panic in a worker ends the run");
             dispatcher.main = cx.waker().clone();
-            dispatcher.report.take().map_or(Poll::Pending, Poll::Ready)
+            if dispatcher.report.is_some() { Poll::Ready(()) } else { Poll::Pending }
         });
         // A panic in any madsim task unwinds out of `block_on`. All other tasks survive that.
         match contain_madsim_tasks(|| runtime.block_on(finished)) {
-            Ok(report) => return (report, ids),
+            Ok(()) => break,
             Err(panic) => panicked(&mut shared.world(), &ids, panic),
         }
     }
+    let report = dispatcher.lock().expect("a panic in a worker ends the run").report.take();
+    (report.expect("the run has finished"), ids)
 }
 
 /// A panic in a madsim task ends the boot of its host, like a panic in a host task.
@@ -181,9 +183,9 @@ impl Dispatcher {
     /// One poll of the worker of `node`: at most one turn.
     fn work(&mut self, node: usize) {
         let shared = self.shared;
+        READY.with_borrow_mut(Ready::forget_executor);
         // Borrowing the world brings it up to madsim's time. During the turn time stands still.
         let clock = shared.world().madsim_clock.take();
-        READY.with_borrow_mut(Ready::forget_executor);
         self.mirror_hosts();
         if let Some(runner) = self.next.filter(|runner| self.node_of(*runner) == node) {
             self.next = None;

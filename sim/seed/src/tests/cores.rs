@@ -57,12 +57,14 @@ fn who_stands_still_leaves_the_cores_to_others_and_goes_on_later() {
 
 #[test]
 fn who_dies_leaves_them_for_good() {
-    let one = done(
+    let mut one = done(
         SHARED,
         |world| {
             world.crash(1);
         },
         |_| (),
     );
+    // The heal restarts n2 much later.
+    one.retain(|(_, ms)| *ms < 1000);
     assert!(one.len() == 1 && one[0].1 <= 26, "{one:?}");
 }

@@ -161,7 +161,7 @@ fn a_panic_in_a_task_is_a_panic_of_its_host() {
 
 #[test]
 fn a_task_that_never_waits_is_a_livelock() {
-    let outcome = try_run(|_| async {
+    let spins = try_run(|_| async {
         spawn(async {
             loop {
                 yield_now().await;
@@ -169,7 +169,17 @@ fn a_task_that_never_waits_is_a_livelock() {
         });
         pending().await
     });
-    assert_eq!(outcome.unwrap().class, Some(Class::Livelock));
+    assert_eq!(spins.unwrap().class, Some(Class::Livelock));
+    let waits = try_run(|_| async {
+        spawn(async {
+            loop {
+                yield_now().await;
+                sleep(MS).await;
+            }
+        });
+        pending().await
+    });
+    assert_eq!(waits.unwrap().class, None);
 }
 
 #[test]
