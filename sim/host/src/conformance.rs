@@ -105,7 +105,7 @@ cases! {
     disk::append_sync_reopen,
     disk::appends_get_offsets_of_their_own,
     disk::write_at_takes_several_extents,
-    disk::make_durable_keeps_the_contents,
+    disk::make_durable_stores_what_was_read,
     disk::holes_read_as_zero,
     disk::a_read_is_short_at_the_end,
     disk::truncate_cuts_and_extends,

@@ -114,29 +114,25 @@ impl File {
         self.op(Op::Sync { file: self.inner.id, class }).await.map(drop)
     }
 
-    /// Makes a file durable that an earlier process wrote, of which the first `known_durable` bytes are known
-    /// to be durable already. Recovery calls this before it relies on what it has read.
+    /// Makes durable a file that an earlier process wrote. `tail` is what the caller has read from `offset` to
+    /// the end; the bytes before it must be known to be durable. Recovery calls this before it relies on `tail`.
     ///
     /// [`File::sync`] is not enough: after a failed fsync Linux marks the pages clean and keeps serving them,
     /// and the next fsync succeeds without writing them. Nor may the tail simply be written again, because a
-    /// power loss during that write could tear sectors that were durable. So this compares the page cache with
-    /// the device, and writes only from the first byte that the device lacks. Normally it writes nothing.
-    pub async fn make_durable(&self, class: Class, known_durable: u64) -> io::Result<()> {
+    /// power loss during that write could tear sectors that were durable. So this compares `tail` with the
+    /// device, and writes only from the first byte that the device lacks. Normally it writes nothing.
+    pub async fn make_durable(&self, class: Class, offset: u64, tail: &Chunks) -> io::Result<()> {
         self.sync(class).await?;
-        let len = self.len().await?.saturating_sub(known_durable);
+        let len = tail.len();
         if len == 0 {
             return Ok(());
         }
-        let cached = self.read_at(known_durable, len).await?;
-        let stored =
-            ask_direct_read(&self.inner.backend, self.inner.id, known_durable, len).await?;
-        let stored = answered!(stored, Data(data) => data)?;
-        let intact = common_prefix(&cached, &stored);
+        let stored = ask_direct_read(&self.inner.backend, self.inner.id, offset, len).await?;
+        let intact = common_prefix(tail, &answered!(stored, Data(data) => data)?);
         if intact == len {
             return Ok(());
         }
-        let missing = cached.slice(intact, len - intact);
-        self.write_at(class, vec![(known_durable + intact, missing)]).await?;
+        self.write_at(class, vec![(offset + intact, tail.slice(intact, len - intact))]).await?;
         self.sync(class).await
     }
 

@@ -5,7 +5,7 @@
 //! to cut it would be to forget what was acknowledged.
 //!
 //! What the page cache holds after a process crash need not be durable, so the last segment goes through
-//! `File::make_durable`, which never overwrites bytes that the device already has.
+//! `File::make_durable`, which never overwrites bytes that an fsync acknowledged.
 
 use std::io;
 
@@ -223,6 +223,26 @@ pub(crate) async fn closed_segment(
     Ok(segment)
 }
 
+/// Makes the last segment durable, of which the first `known` bytes are.
+async fn make_durable(file: &File, place: &Place, segment: &Segment, known: u64) -> io::Result<()> {
+    let tail = file.read_at(known, segment.bytes - known).await?;
+    file.make_durable(LOG, known, &tail).await?;
+    // Pages whose fsync failed are clean, so they may have been evicted since the segment was verified.
+    let mut scan = Scan::new(file.clone(), segment.salt, known, segment.bytes);
+    loop {
+        match scan.next().await? {
+            Found::Batch(_) | Found::Mark(_) => {}
+            Found::End => return Ok(()),
+            _ => {
+                let name = log_file(place, segment.base);
+                return Err(io::Error::other(format!(
+                    "{name} changed during recovery; start again"
+                )));
+            }
+        }
+    }
+}
+
 /// Reads the log of a partition. Needs no room on the disk.
 pub(crate) async fn recover(
     disk: &Disk,
@@ -276,7 +296,7 @@ pub(crate) async fn recover(
     }
     // Where a mark knew of more than there is, all of it was read.
     let (end, known) = (segment.bytes, durable.min(segment.bytes));
-    file.make_durable(LOG, known).await?;
+    make_durable(&file, place, &segment, known).await?;
     disk.sync_dir().await?;
     let vouched = if known + FRAME as u64 == end { end } else { known };
     writer.open = Some(Open { file, salt, len: end, durable: end, vouched, stamps });

@@ -5,7 +5,7 @@
 //! durable, and the node refuses to start rather than forget what it promised.
 //!
 //! What the page cache holds after a process crash need not be durable, so the last segment goes
-//! through `File::make_durable`, which never overwrites bytes that the device already has. Each boot
+//! through `File::make_durable`, which never overwrites bytes that an fsync acknowledged. Each boot
 //! begins a segment of its own, because the copies of hard states at the beginning of the last one
 //! may be incomplete without showing it.
 
@@ -286,13 +286,14 @@ async fn make_durable(
 ) -> io::Result<()> {
     let end = contents.len();
     let known = known_durable(contents, end);
+    let tail = contents.slice(known, end - known);
     if plants.recovery_rewrites_tail {
-        file.write_at(WAL, vec![(known, contents.slice(known, end - known))]).await?;
+        file.write_at(WAL, vec![(known, tail)]).await?;
         file.sync(WAL).await?;
     } else if plants.recovery_trusts_fsync {
         file.sync(WAL).await?;
     } else {
-        file.make_durable(WAL, known).await?;
+        file.make_durable(WAL, known, &tail).await?;
     }
     disk.sync_dir().await
 }

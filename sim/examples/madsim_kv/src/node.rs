@@ -47,8 +47,9 @@ pub async fn run(host: Host, members: Members) -> io::Result<()> {
 async fn recover(host: &Host) -> io::Result<(File, BTreeMap<u64, Record>)> {
     let log = host.disk().open("log", OpenMode::CreateIfMissing).await?;
     host.disk().sync_dir().await?;
-    log.make_durable(LOG, 0).await?;
-    let bytes = log.read_at(0, log.len().await?).await?.to_bytes();
+    let contents = log.read_at(0, log.len().await?).await?;
+    log.make_durable(LOG, 0, &contents).await?;
+    let bytes = contents.to_bytes();
     let records = bytes.chunks(Record::SIZE).filter_map(Record::decode);
     Ok((log, records.map(|record| (record.key, record)).collect()))
 }

@@ -100,14 +100,18 @@ pub(super) async fn write_at_takes_several_extents(bench: Arc<dyn Bench>) -> Out
     Ok(())
 }
 
-pub(super) async fn make_durable_keeps_the_contents(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn make_durable_stores_what_was_read(bench: Arc<dyn Bench>) -> Outcome {
     let file = fresh(&bench.host("n1").disk(), "log").await?;
     file.append(CLASS, rope(&[b"head", b"tail"])).await.said("append")?;
-    for known_durable in [0, 3, 8, 20] {
-        file.make_durable(CLASS, known_durable).await.said("make_durable")?;
+    for offset in [0, 3, 8] {
+        let tail = rope(&[&b"headtail"[offset..]]);
+        file.make_durable(CLASS, offset as u64, &tail).await.said("make_durable")?;
     }
+    same(&whole(&file).await?, b"headtail", "after make_durable")?;
+    // As if the last two bytes had been read from pages that the device never got.
+    file.make_durable(CLASS, 4, &rope(&[b"task"])).await.said("make_durable")?;
     file.append(CLASS, rope(&[b"!"])).await.said("append")?;
-    same(&whole(&file).await?, b"headtail!", "after make_durable")
+    same(&whole(&file).await?, b"headtask!", "after make_durable of other bytes")
 }
 
 pub(super) async fn holes_read_as_zero(bench: Arc<dyn Bench>) -> Outcome {

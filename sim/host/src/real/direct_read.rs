@@ -18,7 +18,11 @@ pub(super) fn read(file: &File, offset: u64, len: u64) -> io::Result<Option<Vec<
     }
     let bytes = read_aligned(file, offset, len as usize);
     fcntl_setfl(file, flags)?;
-    bytes.map(Some)
+    match bytes {
+        // Some file systems accept the flag and reject the read.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(None),
+        bytes => bytes.map(Some),
+    }
 }
 
 #[cfg(not(target_os = "linux"))]
