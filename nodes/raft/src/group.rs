@@ -88,7 +88,7 @@ pub(crate) struct Group {
     pub(crate) outstanding: u64,
     /// This turn's proposals.
     pub(crate) proposals: Vec<(Entry, Reply)>,
-    pub(crate) waiters: VecDeque<Waiter>,
+    waiters: VecDeque<Waiter>,
     /// Proposals that went to the state machine, and their number.
     applying: VecDeque<Applying>,
     applying_count: usize,
@@ -424,6 +424,11 @@ impl Group {
             replies.into_iter().for_each(|reply| reply.give(Err(ProposeError::Dropped)));
         }
         self.observe(host, false);
+    }
+
+    /// Whether a proposer waits for a majority.
+    pub(crate) fn has_waiters(&self) -> bool {
+        !self.waiters.is_empty()
     }
 
     /// Those who wait for entries up to `index`, in order.

@@ -84,7 +84,7 @@ impl Driver {
         let group = &mut self.groups[at];
         // Whoever proposed an entry that the snapshot covers cannot learn what became of it, and what
         // lies behind it is gone here; being dropped answers that.
-        group.waiters.clear();
+        group.drop_waiters();
         self.apply_jobs.push(ApplyJob::Install { group: group.id, mark });
         self.shared.set_members(at, &group.membership);
         Some(mark)

@@ -47,7 +47,7 @@ impl Driver {
     /// Whether a graceful stop has nothing to wait for any more, or has waited long enough.
     pub(super) fn is_drained(&self) -> bool {
         let Some(stop_by) = self.stop_by else { return false };
-        let waits = |g: &super::Group| g.hands_over() || !g.waiters.is_empty();
+        let waits = |g: &super::Group| g.hands_over() || g.has_waiters();
         self.now >= stop_by || !self.groups.iter().any(waits)
     }
 

@@ -278,6 +278,7 @@ fn a_deferring_member_keeps_its_vote_from_candidates_with_shorter_logs() {
 fn a_removed_member_does_not_restart_a_voters_election_timer() {
     let mut node = Node::new(&[("pre_vote", "off"), ("check_quorum", "off")]);
     node.leads();
+    node.hears(MessageType::MsgRequestVote, 2, vote_request(5, 0));
     for term in 2..6 {
         node.hears(MessageType::MsgRequestVote, 4, vote_request(term * 10, 0));
         node.writes();

@@ -51,6 +51,11 @@ impl Group {
         self.proposals.iter().take(self.room()).take_while(fits).count()
     }
 
+    /// Tells every proposer that waits for a majority that the outcome is unknown.
+    pub(crate) fn drop_waiters(&mut self) {
+        self.waiting_bytes -= self.waiters.drain(..).map(|waiter| waiter.bytes).sum::<u64>();
+    }
+
     /// Stops counting the proposals that the state machine has applied and answered.
     pub(super) fn release_applied(&mut self) {
         while let Some(batch) = self.applying.pop_front_if(|batch| batch.index <= self.applied) {
@@ -62,6 +67,7 @@ impl Group {
     /// Reports the number of waiters when it is clearly higher than ever before.
     pub(crate) fn state_waiters(&mut self, host: &Host) {
         let count = self.waiting();
+        assert!(count > 0 || self.waiting_bytes == 0, "bytes are counted though nothing waits");
         if count >= self.stated_waiters + WAITERS_STEP {
             self.stated_waiters = count;
             host.emit(RaftEvent::WaitersGrew { group: self.id, count: count as u64 });

@@ -123,7 +123,7 @@ impl Group {
 
     /// Everybody who waits learns that nobody here can say what will become of it.
     pub(crate) fn lets_go(&mut self) {
-        self.waiting_bytes -= self.waiters.drain(..).map(|waiter| waiter.bytes).sum::<u64>();
+        self.drop_waiters();
         self.behind.clear();
     }
 
