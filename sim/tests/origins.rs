@@ -67,8 +67,10 @@ fn a_failure_names_its_origin_in_every_form() {
             assert!(text.contains(origin[part].as_str().unwrap()), "no {part} in {text}");
         }
     }
-    assert!(wavetank(&dir, "--version").1.contains(origin["build"].as_str().unwrap()));
     assert!(read("j.xml").contains("--recorded-by") && read("seeds") == "0\n1\n");
+
+    let (code, _, stderr) = wavetank(&dir, "sweep sim/tests/mixed.toml --seeds-from @/seeds");
+    assert!(code == 0 && stderr.contains("did not recur"), "without the injected bug: {stderr}");
 }
 
 #[test]
@@ -85,6 +87,17 @@ fn a_failure_of_another_build_does_not_pass_silently() {
             "{line}: {stderr}"
         );
     }
+    let merge =
+        "merge sim/tests/released/sweep --out @/merged --failed-seeds @/seeds --format json";
+    let summary = parsed(&wavetank(&dir, merge).1);
+    let envelope =
+        fs::read_to_string(root().join("sim/tests/released/sweep/envelope.json")).unwrap();
+    let build = summary["summary"]["origin"]["build"].as_str().unwrap();
+    assert!(
+        envelope.contains(build)
+            && fs::read_to_string(dir.join("seeds.origin")).unwrap().contains(build)
+    );
+
     let (code, _, stderr) = wavetank(&dir, &format!("run {BUGGY} --recorded-by 0.0.1:a:b"));
     assert!(code == 1 && !stderr.contains(WARNING), "it recurred: {stderr}");
 }

@@ -65,7 +65,7 @@ struct Suite {
     file: Option<String>,
     /// Which seeds, and under what changes.
     asked: String,
-    /// The build that ran the seeds, if it is this one.
+    /// The build that ran the seeds.
     origin: Option<Origin>,
     verdict: &'static str,
     passed: u64,

@@ -174,10 +174,12 @@ fn unreadable(
     Ok(Replayed { file, status, stale, renewed: false, check, why, code: exit::OK, again })
 }
 
-/// Parts of two envelopes that are not the same.
+/// Parts of two envelopes that are not the same. The executable's hash differs from machine to machine, so it
+/// counts only through `nodes`, where there are no sources.
 fn differing(kept: &BTreeMap<String, String>, now: &BTreeMap<String, String>) -> Vec<String> {
     let names: BTreeSet<&String> = now.keys().chain(kept.keys()).collect();
-    names.into_iter().filter(|name| kept.get(*name) != now.get(*name)).cloned().collect()
+    let differs = |name: &&String| *name != "build" && kept.get(*name) != now.get(*name);
+    names.into_iter().filter(differs).cloned().collect()
 }
 
 /// KEY=VALUE.
@@ -300,6 +302,8 @@ fn one(
         _ => expect.check.clone(),
     };
     (changes.plan, changes.interleaving) = (Some(file.clone()), weave);
+    // Interleaving 0 is not typed, and the plan's own would take its place.
+    changes.faults_only = weave == 0 && expect.weave != 0;
     let again = format!("{} run {}{}", session.registry.program(), quoted(asked), changes.typed());
     Ok(Replayed { file, status, stale, renewed, check, why: None, code, again })
 }

@@ -159,11 +159,7 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Failure> {
 /// Help and version are results; everything else that clap objects to is wrong usage.
 fn refuse(error: &clap::Error) -> i32 {
     match error.kind() {
-        ErrorKind::DisplayVersion => {
-            terminal::out(&format!("{}build {}\n", error.render(), origin::build()));
-            exit::OK
-        }
-        ErrorKind::DisplayHelp => {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             terminal::out(&error.render().to_string());
             exit::OK
         }

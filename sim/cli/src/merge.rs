@@ -109,7 +109,7 @@ pub fn merge(session: &Session, args: &Merge) -> Result<i32, Failure> {
     let found = worst([beside, tally.exit_code(&scenario)]);
     let code = if union.empty.is_empty() { found } else { exit::DATA };
     let seconds = begun.elapsed().as_secs_f64();
-    let origin = other.is_none().then(|| Origin::here(&scenario));
+    let origin = Origin::of_sweep(&union.envelope);
     let summary = Summary {
         asked: &sweep.scenario,
         program: session.registry.program(),
@@ -120,7 +120,7 @@ pub fn merge(session: &Session, args: &Merge) -> Result<i32, Failure> {
         notes: &notes,
         kept: kept::told(&replayed, Paint::Off),
         code,
-        origin: origin.clone(),
+        origin: Some(origin.clone()),
     };
     match args.format {
         Format::Json => {

@@ -27,11 +27,6 @@ pub struct Origin {
     pub scenario: String,
 }
 
-/// The hash of this executable.
-pub fn build() -> String {
-    program().map_or("unknown".to_string(), |hash| hash[..16].to_string())
-}
-
 impl Origin {
     /// The origin of a run of the scenario by this executable.
     pub fn here(scenario: &Scenario) -> Origin {
@@ -40,13 +35,21 @@ impl Origin {
             values.add(|b| b.extend_from_slice(format!("{}={}", e.key, e.value).as_bytes()));
         }
         let version = env!("CARGO_PKG_VERSION").to_string();
-        Origin { version, build: build(), scenario: values.hex()[..16].to_string() }
+        let build = program().map_or("unknown".to_string(), |hash| hash[..16].to_string());
+        Origin { version, build, scenario: values.hex()[..16].to_string() }
     }
 
     /// The origin in the `[envelope]` of a plan. Plans of earlier versions name no build.
-    pub fn of_envelope(envelope: &BTreeMap<String, String>) -> Origin {
+    pub fn of_plan(envelope: &BTreeMap<String, String>) -> Origin {
         let part = |name| envelope.get(name).map_or("unknown", String::as_str).to_string();
         Origin { version: part("tool"), build: part("build"), scenario: part("scenario") }
+    }
+
+    /// The origin in the `envelope.json` of a sweep. Earlier versions stored no hash of the scenario.
+    pub fn of_sweep(envelope: &serde_json::Value) -> Origin {
+        let part = |name: &str| envelope[name].as_str().unwrap_or("unknown").to_string();
+        let build = part("program").chars().take(16).collect();
+        Origin { version: part("tool"), build, scenario: part("scenario_hash") }
     }
 
     /// The form that `--recorded-by` takes.
@@ -63,22 +66,26 @@ impl Origin {
         Ok(Origin { version, build, scenario })
     }
 
-    /// The warning for `what`, which failed under this origin and does not fail that way `here`. `None` if the two
-    /// origins are the same.
-    pub fn not_reproduced(&self, what: &str, here: &Origin) -> Option<String> {
+    /// The warning for `what`, a failure that was recorded under this origin and did not recur `here`.
+    pub fn not_reproduced(&self, what: &str, here: &Origin) -> String {
         let other_build = (&self.version, &self.build) != (&here.version, &here.build);
         let changed = match (other_build, self.scenario != here.scenario) {
-            (false, false) => return None,
             (true, false) => "another build",
             (false, true) => "another version of the scenario",
             (true, true) => "another build and another version of the scenario",
+            (false, false) => {
+                return format!(
+                    "warning: {what} did not recur, though the build and the scenario are the same\n  \
+                     Either the options differ, such as --plant, or the node is not deterministic; try `verify`.\n"
+                );
+            }
         };
-        Some(format!(
+        format!(
             "warning: {what} was recorded with {changed}, and did not recur here\n  \
              recorded  {self}\n  \
              here      {here}\n  \
              Any change can make it a different run, so this alone does not show that the failure is fixed.\n"
-        ))
+        )
     }
 }
 

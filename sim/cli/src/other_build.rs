@@ -8,6 +8,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::ledger::of_one_build;
+use crate::origin::Origin;
 
 /// Tables that are named to people.
 const NAMED_MAX: usize = 8;
@@ -15,7 +16,8 @@ const NAMED_MAX: usize = 8;
 /// The build that results are of, if it is not this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherBuild {
-    version: String,
+    /// The build and scenario of the results.
+    pub origin: Origin,
     /// Tables of the scenario that have other values here; `None` if the results do not say.
     differs: Option<Vec<String>>,
 }
@@ -34,13 +36,12 @@ impl OtherBuild {
             }
             _ => None,
         };
-        let version = there["tool"].as_str().unwrap_or("unknown").to_string();
-        Some(OtherBuild { version, differs })
+        Some(OtherBuild { origin: Origin::of_sweep(there), differs })
     }
 
     /// A line for people.
     pub fn told(&self, dir: &Path, scenario: &str) -> String {
-        let (dir, version) = (dir.display(), &self.version);
+        let (dir, version) = (dir.display(), &self.origin.version);
         let differs = match self.differs.as_deref() {
             Some([]) => String::new(),
             Some(keys) => {

@@ -3,7 +3,7 @@
 //! When a recorded failure does not recur, `run` says what has changed since.
 
 use kernel::doc::{Doc, Reader};
-use kernel::outcome::Outcome;
+use kernel::outcome::{Outcome, exit};
 use kernel::plan::Expect;
 use kernel::scenario::Scenario;
 use kernel::shrink::Failure as Kind;
@@ -95,12 +95,14 @@ impl Replay {
     ) -> Option<Replay> {
         let failure = Kind::of(outcome, scenario);
         let (what, recorded, reproduced) = match (&args.recorded_by, expect) {
-            (Some(origin), _) => {
-                (format!("the failure of seed {}", outcome.seed), origin.clone(), failure.is_some())
-            }
+            (Some(origin), _) => (
+                format!("the failure of seed {}", outcome.seed),
+                origin.clone(),
+                outcome.exit_code() != exit::OK,
+            ),
             (None, Some(expect)) => (
                 format!("this plan's failure ({}, {})", expect.check, expect.class),
-                Origin::of_envelope(&expect.envelope),
+                Origin::of_plan(&expect.envelope),
                 failure.is_some_and(|f| f.check == expect.check && f.class.word() == expect.class),
             ),
             (None, None) => return None,
@@ -110,16 +112,7 @@ impl Replay {
 
     /// What to tell the user if the failure did not recur.
     pub fn warning(&self) -> Option<String> {
-        let same_origin = || {
-            format!(
-                "warning: {} did not recur, with the build and scenario that recorded it\n  \
-                 If the seed and the options are the same too, check determinism with `verify`.\n",
-                self.what
-            )
-        };
-        (!self.reproduced).then(|| {
-            self.recorded.not_reproduced(&self.what, &self.here).unwrap_or_else(same_origin)
-        })
+        (!self.reproduced).then(|| self.recorded.not_reproduced(&self.what, &self.here))
     }
 
     /// The `replay` field of `run --format json`.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use kernel::check::Measure;
 use kernel::claims::Simulated;
-use kernel::outcome::{Class, Outcome, SymptomSeen, Verdict, Violation};
+use kernel::outcome::{Class, Outcome, SymptomSeen, Verdict, Violation, exit};
 use kernel::plan::Fired;
 use kernel::registry::Registry;
 use kernel::run::{TAX_MAX_PPM, TAX_WARN_PPM, show};
@@ -348,7 +348,7 @@ impl<'a> Page<'a> {
             percent(o.poll_tax_ppm),
         ));
         text.push_str(&self.tax());
-        if o.class.is_some() && self.digest == Digest::Shown {
+        if o.exit_code() != exit::OK && self.digest == Digest::Shown {
             text.push_str(&format!("  origin     {}\n", Origin::here(self.scenario)));
         }
         let (program, asked) = (self.registry.program(), quoted(self.asked));

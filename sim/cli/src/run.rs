@@ -15,7 +15,7 @@ use host::unit::nanos;
 use kernel::doc::Effective;
 use kernel::history::Trace;
 use kernel::observe::{Audience, Observer};
-use kernel::outcome::{Outcome, Verdict};
+use kernel::outcome::{Outcome, Verdict, exit};
 use kernel::plan::Plan;
 use kernel::registry::Registry;
 use kernel::run::{Options, run_before};
@@ -82,7 +82,7 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
     match args.format {
         Format::Json => {
             let mut object = outcome.json(cure.as_ref());
-            if outcome.class.is_some() {
+            if outcome.exit_code() != exit::OK {
                 object["origin"] = json!(Origin::here(&scenario));
             }
             if let Some(replay) = &replay {

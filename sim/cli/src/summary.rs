@@ -38,7 +38,7 @@ pub struct Summary<'a> {
     pub notes: &'a [String],
     /// The sweep's exit code.
     pub code: i32,
-    /// The build that ran the seeds, if it is this one.
+    /// The build that ran the seeds; `None` for output that must not depend on it.
     pub origin: Option<Origin>,
 }
 

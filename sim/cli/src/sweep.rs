@@ -225,17 +225,15 @@ impl Order<'_> {
         }
         let code = board.code();
         let code = board.finish(code);
-        self.warn_of_other_origin(board.tally.seeds - board.tally.failed);
+        self.warn_if_not_reproduced(board.tally.seeds - board.tally.failed);
         Ok(code)
     }
 
-    /// Warns if `passed` of the listed seeds had failed under another build or scenario.
-    fn warn_of_other_origin(&self, passed: u64) {
+    /// Warns if `passed` of the listed seeds were recorded as failures.
+    fn warn_if_not_reproduced(&self, passed: u64) {
         let Some(recorded) = self.recorded.as_ref().filter(|_| passed > 0) else { return };
         let what = format!("the failure of {passed} of the listed seeds");
-        if let Some(warning) = recorded.not_reproduced(&what, &Origin::here(&self.scenario)) {
-            err(&warning);
-        }
+        err(&recorded.not_reproduced(&what, &Origin::here(&self.scenario)));
     }
 
     fn board(&self) -> Result<Board, Failure> {
@@ -441,7 +439,8 @@ impl Board {
         self.tell(u64::MAX);
         self.progress.clear();
         let seconds = self.begun.elapsed().as_secs_f64();
-        let origin = self.other.is_none().then(|| Origin::here(&self.scenario));
+        let origin =
+            self.other.as_ref().map_or_else(|| Origin::here(&self.scenario), |o| o.origin.clone());
         let summary = |paint| Summary {
             kept: kept::told(&self.replayed, paint),
             asked: &self.asked,
@@ -452,7 +451,7 @@ impl Board {
             tally: &self.tally,
             notes: &self.notes,
             code,
-            origin: origin.clone(),
+            origin: Some(origin.clone()),
         };
         let written = self.page.as_ref().map(|page| lock(page).add(&summary(Paint::Off)));
         // A sweep that was ended from outside has failed as a whole.
