@@ -3,10 +3,21 @@
 //! in sim/tests/golden and are rewritten by `UPDATE=1 cargo test --release`, never by hand.
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
+
+/// Prints that a test leaves something out for want of a tool. Under `.ci/run`, which sets `CI_REQUIRE_TOOLS`,
+/// it fails the test instead.
+pub fn skip(reason: &str) {
+    assert!(std::env::var_os("CI_REQUIRE_TOOLS").is_none(), "CI may not skip this: {reason}");
+    let thread = std::thread::current();
+    let line = format!("SKIPPED  {}: {reason}\n", thread.name().unwrap_or("a test"));
+    // The test harness captures `eprintln!` and discards it when the test passes.
+    std::io::stderr().write_all(line.as_bytes()).unwrap();
+}
 
 /// The project's folder.
 pub fn root() -> &'static Path {

@@ -3,12 +3,11 @@
 //! `sim/examples/programs`.
 
 use std::fs;
-use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::program::{scratch, wavetank};
+use crate::program::{scratch, skip, wavetank};
 
 /// The program that asks for everyday things.
 fn conform() -> PathBuf {
@@ -16,21 +15,14 @@ fn conform() -> PathBuf {
     tests.parent().and_then(|deps| deps.parent()).unwrap().join("examples/conform")
 }
 
-/// Whether an optional tool works, judged by running `probe`. If it does not, the caller returns
-/// early and this prints why. Under `.ci/run`, which sets `CI_REQUIRE_TOOLS`, it panics instead.
+/// Whether an optional tool works, judged by running `probe`. If it does not, the caller returns early.
 fn tool_works(probe: &[&str]) -> bool {
     let error = match Command::new(probe[0]).args(&probe[1..]).output() {
         Ok(output) if output.status.success() => return true,
         Ok(output) => format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)),
         Err(error) => error.to_string(),
     };
-    let reason = format!("`{}` failed: {}", probe.join(" "), error.trim());
-    assert!(std::env::var_os("CI_REQUIRE_TOOLS").is_none(), "CI needs {}, but {reason}", probe[0]);
-    // The test harness captures `eprintln!` and discards it when the test passes.
-    let thread = std::thread::current();
-    let test = thread.name().unwrap_or("a test");
-    let line = format!("SKIPPED  {test}: {reason}\n");
-    std::io::stderr().write_all(line.as_bytes()).unwrap();
+    skip(&format!("`{}` failed: {}", probe.join(" "), error.trim()));
     false
 }
 

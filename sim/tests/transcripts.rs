@@ -162,7 +162,11 @@ fn is_installed(words: &[&str]) -> bool {
     let program = program.or(words.get(1).filter(|_| words[0] == "check-program"));
     // With 5 it is there, and a library of it may make a system call that has no answer.
     let code = |name: &&str| wavetank(&["check-program", name]).status.code();
-    program.is_none_or(|name| matches!(code(name), Some(0 | 5)))
+    let installed = program.is_none_or(|name| matches!(code(name), Some(0 | 5)));
+    if !installed {
+        program::skip(&format!("{} is not installed", program.expect("a program was named")));
+    }
+    installed
 }
 
 /// Everything in a text that reads like a command of this program without placeholders. What it shows of runs
