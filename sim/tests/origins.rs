@@ -69,8 +69,14 @@ fn a_failure_names_its_origin_in_every_form() {
     }
     assert!(read("j.xml").contains("--recorded-by") && read("seeds") == "0\n1\n");
 
-    let (code, _, stderr) = wavetank(&dir, "sweep sim/tests/mixed.toml --seeds-from @/seeds");
-    assert!(code == 0 && stderr.contains("did not recur"), "without the injected bug: {stderr}");
+    let (code, _, stderr) = wavetank(
+        &dir,
+        "sweep sim/tests/mixed.toml --seeds-from @/seeds --junit @/j.xml --markdown @/m.md",
+    );
+    assert_eq!(code, 0, "without the injected bug");
+    assert!(
+        [stderr, read("j.xml"), read("m.md")].iter().all(|text| text.contains("did not recur"))
+    );
 }
 
 #[test]

@@ -67,6 +67,8 @@ struct Suite {
     asked: String,
     /// The build that ran the seeds.
     origin: Option<Origin>,
+    /// That seeds which were recorded as failures have passed.
+    warning: Option<String>,
     verdict: &'static str,
     passed: u64,
     seconds: f64,
@@ -185,6 +187,7 @@ impl Findings {
             file: is_toml(asked).then(|| asked.to_string()).or(own),
             asked: format!("seeds {}{}", summary.seeds, summary.changes.typed()),
             origin: summary.origin.clone(),
+            warning: summary.warning.map(str::to_string),
             verdict: summary.judgement().1,
             passed: tally.seeds - tally.failed,
             seconds,

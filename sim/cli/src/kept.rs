@@ -5,14 +5,15 @@
 //! is mended it `passes`, and is a regression test from then on. A plan with a plant is a regression test of
 //! the net: it must go on failing, and is `caught`.
 //!
-//! The envelope says of what a plan is: the version and build, the sources of nodes and simulator, the lock file,
-//! the values of the scenario. Where nothing of that has changed, a plan that does not fail is a run that did
-//! not come back: `escaped`, or `passes`, and the sweep fails (exit 4). Where something has, the same
-//! faults at the same times may miss by a little what they hit before; the plan is then tried under other
-//! interleavings too. A failure only `passes` if it fails under none of them; plans that pass share a number
-//! of such runs, so that many of them hold no sweep up. A plan with a plant has `missed` if none brings the
-//! plant out. That says nothing against the check, so it fails no sweep: shrink a seed anew. A plan
-//! that names a word or a host that is gone is `unreadable`, with the reason told.
+//! The envelope says of what a plan is: the version and build, the sources of nodes and simulator, the
+//! lock file, the values of the scenario. Where nothing of that has changed, a plan that does not fail
+//! is a run that did not come back: `escaped`, or `passes`, and the sweep fails (exit 4). Where
+//! something has, the same faults at the same times may miss by a little what they hit before; the plan
+//! is then tried under other interleavings too. A failure only `passes` if it fails under none of them;
+//! plans that pass share a number of such runs, so that many of them hold no sweep up. A plan with a
+//! plant has `missed` if none brings the plant out. That says nothing against the check, so it fails no
+//! sweep: shrink a seed anew. A plan that names a word or a host that is gone is `unreadable`, with the
+//! reason told.
 //!
 //! A sweep writes nothing here unless it is asked to (`--keep`): then plans that fail as they did are
 //! renewed, with what surrounds them now. Sources are hashed where they lie; where there are none, as in a
@@ -340,6 +341,11 @@ pub fn told(replayed: &[Replayed], paint: Paint) -> String {
     if replayed.iter().any(|r| r.status == Status::Missed) {
         let means = "after changes its faults bring the plant out no more; shrink a seed anew";
         why.push_str(&format!("    missed: {means}\n"));
+    }
+    if replayed.iter().any(|r| r.status == Status::Passes && !r.stale.is_empty()) {
+        why.push_str(
+            "    passes: with this build it is another run, which alone does not show a fix\n",
+        );
     }
     format!("  kept plans\n{}{why}\n", table(replayed.iter().map(line).collect(), 4, None))
 }

@@ -121,6 +121,7 @@ pub fn merge(session: &Session, args: &Merge) -> Result<i32, Failure> {
         kept: kept::told(&replayed, Paint::Off),
         code,
         origin: Some(origin.clone()),
+        warning: None,
     };
     match args.format {
         Format::Json => {

@@ -1,5 +1,6 @@
-//! The build and scenario under which a failure was recorded. A seed denotes a run only together with these: after
-//! any change the same seed is a different run, and its passing does not show that the failure was fixed.
+//! The build and scenario under which a failure was recorded. A seed denotes a run only together with
+//! these: after any change the same seed is a different run, and its passing does not show that the
+//! failure was fixed.
 //!
 //! Failure output, JUnit, results and plans name the origin, and a replay under another origin says so.
 
@@ -76,7 +77,7 @@ impl Origin {
             (false, false) => {
                 return format!(
                     "warning: {what} did not recur, though the build and the scenario are the same\n  \
-                     Either the options differ, such as --plant, or the node is not deterministic; try `verify`.\n"
+                     Check options such as --plant, and check determinism with `verify`.\n"
                 );
             }
         };
@@ -100,7 +101,8 @@ fn file_beside(seeds: &Path) -> PathBuf {
     seeds.with_added_extension("origin")
 }
 
-/// Writes the origins of a list of seeds, a line per scenario. Does nothing if the list is a pipe or a device.
+/// Writes the origins of a list of seeds, a line per scenario. Does nothing if the list is a pipe or a
+/// device.
 pub fn write_beside<'a>(
     seeds: &Path,
     origins: impl Iterator<Item = (&'a str, &'a Origin)>,

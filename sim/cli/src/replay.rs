@@ -1,6 +1,6 @@
-//! Replaying a recorded failure. The `[expect]` of a plan holds the injected bugs, settings, muted checks and
-//! interleaving under which it failed; `--plan` applies them, because without them it would be a different run.
-//! When a recorded failure does not recur, `run` says what has changed since.
+//! Replaying a recorded failure. The `[expect]` of a plan holds the injected bugs, settings, muted
+//! checks and interleaving under which it failed; `--plan` applies them, because without them it would
+//! be a different run. When a recorded failure does not recur, `run` says what has changed since.
 
 use kernel::doc::{Doc, Reader};
 use kernel::outcome::{Outcome, exit};

@@ -80,16 +80,7 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
     let expect = options.plan.as_ref().and_then(|plan| plan.expect.as_ref());
     let replay = Replay::of(args, expect, &scenario, &outcome);
     match args.format {
-        Format::Json => {
-            let mut object = outcome.json(cure.as_ref());
-            if outcome.exit_code() != exit::OK {
-                object["origin"] = json!(Origin::here(&scenario));
-            }
-            if let Some(replay) = &replay {
-                object["replay"] = replay.json();
-            }
-            out(&format!("{object}\n"));
-        }
+        Format::Json => out(&json_line(&page, replay.as_ref())),
         // An observed run has a trace though none was asked for.
         Format::Human if options.trace == Trace::Off => {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
@@ -110,6 +101,18 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
         why(session, args, &scenario, &options, &outcome)?;
     }
     Ok(outcome.exit_code())
+}
+
+/// The run as one line of JSON.
+fn json_line(page: &Page<'_>, replay: Option<&Replay>) -> String {
+    let mut object = page.outcome.json(page.cure);
+    if page.outcome.exit_code() != exit::OK {
+        object["origin"] = json!(Origin::here(page.scenario));
+    }
+    if let Some(replay) = replay {
+        object["replay"] = replay.json();
+    }
+    format!("{object}\n")
 }
 
 /// Refuses to keep what would mislead, or take the scenario's place.

@@ -40,6 +40,8 @@ pub struct Summary<'a> {
     pub code: i32,
     /// The build that ran the seeds; `None` for output that must not depend on it.
     pub origin: Option<Origin>,
+    /// That seeds which were recorded as failures have passed.
+    pub warning: Option<&'a str>,
 }
 
 impl Summary<'_> {

@@ -78,6 +78,7 @@ struct Board {
     asked: String,
     replayed: Vec<Replayed>,
     other: Option<OtherBuild>,
+    recorded: Option<Origin>,
     program: &'static str,
     scenario: Arc<Scenario>,
     args: Arc<Sweep>,
@@ -109,7 +110,7 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
         Arc::new(Mutex::new(Findings::new(session, &args.findings, args.scenario == ALL)?));
     let listed = args.seeds_from.as_deref().map(host::text::read).transpose()?;
     let recorded = args.seeds_from.as_deref().map(origin::read_beside).transpose()?;
-    let mut recorded = recorded.unwrap_or_default();
+    let recorded = recorded.unwrap_or_default();
     let mut orders = Vec::new();
     for asked in names {
         let scenario = session.scenario(&asked, &args.changes.sets)?;
@@ -130,7 +131,8 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
             session,
             args,
             asked,
-            recorded: recorded.remove(&scenario.name),
+            // Seeds of a different scenario are compared with that one.
+            recorded: recorded.get(&scenario.name).or(recorded.values().next()).cloned(),
             scenario,
             options,
             seeds,
@@ -224,16 +226,7 @@ impl Order<'_> {
             return Err(board.give_up(failure));
         }
         let code = board.code();
-        let code = board.finish(code);
-        self.warn_if_not_reproduced(board.tally.seeds - board.tally.failed);
-        Ok(code)
-    }
-
-    /// Warns if `passed` of the listed seeds were recorded as failures.
-    fn warn_if_not_reproduced(&self, passed: u64) {
-        let Some(recorded) = self.recorded.as_ref().filter(|_| passed > 0) else { return };
-        let what = format!("the failure of {passed} of the listed seeds");
-        err(&recorded.not_reproduced(&what, &Origin::here(&self.scenario)));
+        Ok(board.finish(code))
     }
 
     fn board(&self) -> Result<Board, Failure> {
@@ -279,6 +272,7 @@ impl Order<'_> {
             asked: self.asked.clone(),
             replayed,
             other,
+            recorded: self.recorded.clone(),
             program: self.session.registry.program(),
             scenario: self.scenario.clone(),
             args: Arc::new(self.args.clone()),
@@ -441,6 +435,12 @@ impl Board {
         let seconds = self.begun.elapsed().as_secs_f64();
         let origin =
             self.other.as_ref().map_or_else(|| Origin::here(&self.scenario), |o| o.origin.clone());
+        let passed = self.tally.seeds - self.tally.failed;
+        let warning = self.recorded.as_ref().filter(|_| passed > 0).map(|recorded| {
+            recorded
+                .not_reproduced(&format!("the failure of {passed} of the listed seeds"), &origin)
+        });
+        warning.iter().for_each(|warning| err(warning));
         let summary = |paint| Summary {
             kept: kept::told(&self.replayed, paint),
             asked: &self.asked,
@@ -452,6 +452,7 @@ impl Board {
             notes: &self.notes,
             code,
             origin: Some(origin.clone()),
+            warning: warning.as_deref(),
         };
         let written = self.page.as_ref().map(|page| lock(page).add(&summary(Paint::Off)));
         // A sweep that was ended from outside has failed as a whole.

@@ -227,6 +227,7 @@ fn result(
         notes: &[],
         code,
         origin: None,
+        warning: None,
     };
     let Range { start, end } = seeds(scenario);
     let text = format!(

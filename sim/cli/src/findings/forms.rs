@@ -93,7 +93,11 @@ pub fn junit(suites: &[Suite]) -> String {
         ));
         text.extend(suite.origin.iter().map(properties));
         text.extend(suite.findings.iter().map(finding));
-        text.push_str(&case("sweep", format!("{whole}<system-out>{passed}</system-out>")));
+        let warning = suite
+            .warning
+            .as_deref()
+            .map_or(String::new(), |warning| format!("<system-err>{}</system-err>", xml(warning)));
+        text.push_str(&case("sweep", format!("{whole}<system-out>{passed}</system-out>{warning}")));
         text.push_str("  </testsuite>\n");
     }
     text + "</testsuites>\n"
@@ -130,7 +134,7 @@ pub fn markdown(suite: &Suite) -> String {
     if suite.findings.len() > KINDS_MAX {
         text.push_str(&format!("- and {} more kinds\n", suite.findings.len() - KINDS_MAX));
     }
-    let whole = suite.whole.iter().flat_map(|why| why.lines());
+    let whole = suite.whole.iter().chain(&suite.warning).flat_map(|why| why.lines());
     text.extend(whole.map(|line| format!("- {}\n", code(line.trim()))));
     if text.ends_with("\n\n") { text } else { text + "\n" }
 }
@@ -176,6 +180,7 @@ mod tests {
             file,
             asked,
             origin: None,
+            warning: None,
             verdict: "FAIL",
             passed: 1,
             seconds: 0.0,
