@@ -362,7 +362,7 @@ impl Engine {
     }
 
     /// Handles all that is due. The report, if that ends the run.
-    pub fn turn(&mut self) -> Option<Report> {
+    pub fn turn(&mut self) -> Option<Box<Report>> {
         loop {
             let due = self.shared.world().pop_due();
             let idle = due.is_none();
@@ -382,7 +382,7 @@ impl Engine {
                 if self.setup.look_at == Some(Time::MAX) {
                     self.look();
                 }
-                return Some(std::mem::take(&mut self.report));
+                return Some(Box::new(std::mem::take(&mut self.report)));
             }
             if idle && self.shared.world().outbox.is_empty() {
                 return None;

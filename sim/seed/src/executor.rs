@@ -53,11 +53,11 @@ pub(crate) fn run(
     for node in nodes {
         per_host::kill_tasks(runtime.handle(), node);
     }
-    // madsim drops a killed task at its next turn. A `Drop` that panics interrupts that pass.
-    while contained(|| runtime.block_on(async {})).is_err() {}
+    // madsim drops a killed task at its next turn.
+    let _ = contained(|| runtime.block_on(async {}));
     // A pending timer whose waker holds the clock would keep all timers from being freed.
     fire_all_timers(runtime);
-    (world, history, report)
+    (world, history, *report)
 }
 
 /// All nodes have the same name, because madsim answers `gethostname` with it and the first node exists
@@ -68,7 +68,7 @@ fn create_node(runtime: &Runtime) -> NodeHandle {
 
 /// Gives the runner its turn. Returns the report if that turn ends the run.
 #[inline(always)]
-fn turn(shared: Shared, engine: &mut Engine, runner: Runner) -> Option<Report> {
+fn turn(shared: Shared, engine: &mut Engine, runner: Runner) -> Option<Box<Report>> {
     READY.with_borrow_mut(Ready::begin_turn);
     let (report, last) = match runner.task() {
         Some(id) => (None, task::turn(shared, id)),

@@ -1,9 +1,9 @@
 //! One seed: runs a cluster on madsim in virtual time, and knows no concrete node, nor what is done with many
 //! seeds. That is `kernel`'s, which stands on this crate.
 //!
-//! madsim intercepts libc's clocks, threads and random numbers, and runs the tasks that node code spawns on it.
-//! Network, file system and timers are our own ([`world`]), and so is the queue of host tasks. Data flows
-//! one way: scenario and profile -> plan -> run -> history -> verdict.
+//! madsim intercepts libc's clocks, threads and random numbers, and runs the tasks that node code
+//! spawns on it. Network, file system and timers are our own ([`world`]), and so is the queue of host
+//! tasks. Data flows one way: scenario and profile -> plan -> run -> history -> verdict.
 //!
 //! Read in this order: `scenario`, `plan`, `run`, `world`, `history`, `check`. The laws of hardware are in
 //! `model`, pure and property-tested.

@@ -39,12 +39,23 @@ pub(crate) fn contain_panics() {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| match RUNNING.get() {
             Running::Simulator => before(info),
+            _ if info.location().is_some_and(|at| at.file().contains("async-task")) => {
+                announce_abort()
+            }
             running => {
                 let node = (running == Running::MadsimTask).then(madsim::plugin::node);
                 LAST_PANIC.set(Some(Panic { text: describe(info), node }));
             }
         }));
     });
+}
+
+/// madsim's task library aborts the process if a task panics while it is dropped. Without this the
+/// first panic, which is the cause, would never be printed.
+fn announce_abort() {
+    if let Some(Panic { text, .. }) = LAST_PANIC.take() {
+        eprintln!("error: a madsim task panicked in `Drop`, which aborts the process: {text}");
+    }
 }
 
 fn describe(info: &PanicHookInfo<'_>) -> String {

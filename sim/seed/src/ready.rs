@@ -115,6 +115,7 @@ impl Ready {
     }
 
     /// Samples the duration of a turn.
+    #[inline(always)]
     pub fn turn_ns(&mut self) -> Time {
         self.rng().gen_range(TURN_NS)
     }
@@ -172,6 +173,7 @@ impl Ready {
     }
 
     /// Samples one of the ready runners for the next turn.
+    #[inline(always)]
     pub fn pick(&mut self) -> Runner {
         let count = self.queue.len();
         let place = self.rng().gen_range(0..count);

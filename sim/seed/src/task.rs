@@ -29,6 +29,7 @@ pub(crate) fn spawn(
 }
 
 /// Gives a task its turn. Whether that was its last.
+#[inline(always)]
 pub(crate) fn turn(shared: Shared, id: u64) -> bool {
     let mut world = shared.world();
     let doomed = match world.enter(id) {

@@ -1,6 +1,6 @@
-//! The workload, also written for madsim-tokio. Clients put random keys, each at the shard that owns it, and read
-//! all keys back after the final power loss. A put without a reply is recorded as unknown and is not retried,
-//! because a retry would hide whether the first attempt was lost.
+//! The workload, also written for madsim-tokio. Clients put random keys, each at the shard that owns
+//! it, and read all keys back after the final power loss. A put without a reply is recorded as unknown
+//! and is not retried, because a retry would hide whether the first attempt was lost.
 
 use std::sync::Arc;
 
@@ -65,7 +65,7 @@ impl Load for Params {
         Box::pin(async move {
             for key in (client.index..self.keys).step_by(self.clients as usize) {
                 let name = format!("k{key}");
-                match call(&client, Record { key, ..Record::default() }).await {
+                match get(&client, key).await {
                     Some(Record { version: 0, .. }) => client.read_back(&name, None),
                     Some(record) => client.read_back(&name, Some((record.version, record.value))),
                     None => client.read_back_failed(&name),
@@ -73,6 +73,17 @@ impl Load for Params {
             }
         })
     }
+}
+
+/// Reads a key, and retries while its shard may still be booting.
+async fn get(client: &Client, key: u64) -> Option<Record> {
+    for _ in 0..20 {
+        if let Some(record) = call(client, Record { key, ..Record::default() }).await {
+            return Some(record);
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+    None
 }
 
 /// Sends a request to the shard that owns its key. `None` if no reply came in time.

@@ -11,7 +11,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// The size of an encoded record. It divides a sector, so a power loss keeps or loses a record as a whole.
+    /// The size of an encoded record. It divides a sector, so a power loss keeps or loses a record as a
+    /// whole.
     pub const SIZE: usize = 32;
 
     pub fn encode(self) -> Vec<u8> {

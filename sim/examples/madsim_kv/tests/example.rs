@@ -1,5 +1,5 @@
-//! What `sim/docs/madsim.md` says of this example: it survives its faults, replays exactly, and its injected bug
-//! is caught.
+//! What `sim/docs/madsim.md` says of this example: it survives its faults, replays exactly, and its
+//! injected bug is caught.
 
 use std::process::Command;
 

@@ -1,6 +1,6 @@
-//! A stall: clients are not done, no task is runnable, and the world has nothing scheduled. That is a deadlock
-//! unless a task waits for one of madsim's timers, which cannot be inspected while the run goes on. So the
-//! engine records the stall and continues, and the executor decides after the run.
+//! A stall: clients are not done, no task is runnable, and the world has nothing scheduled. That is a
+//! deadlock unless a task waits for one of madsim's timers, which cannot be inspected while the run
+//! goes on. So the engine records the stall and continues, and the executor decides after the run.
 
 use super::Report;
 use crate::history::History;

@@ -1,6 +1,6 @@
-//! madsim's clock in the world's terms. It drives `madsim::time` and the clocks of the standard library. It is
-//! the same on all hosts, and no clock fault changes it. The executor keeps it equal to the world's time
-//! whenever node code runs.
+//! madsim's clock in the world's terms. It drives `madsim::time` and the clocks of the standard
+//! library. It is the same on all hosts, and no clock fault changes it. The executor keeps it equal to
+//! the world's time whenever node code runs.
 
 use std::pin::pin;
 use std::task::{Context, Waker};

@@ -19,7 +19,7 @@ const AFTER_ALARM_NS: Time = 50;
 
 /// Why direct mode ended.
 pub(super) enum Exit {
-    Finished(Report),
+    Finished(Box<Report>),
     Spawned(Spawned),
 }
 
@@ -52,7 +52,8 @@ async fn take_turns(shared: Shared, mut engine: Engine) -> Exit {
         if let Some(report) = turn(shared, &mut engine, runner) {
             return Exit::Finished(report);
         }
-        let (turn_ns, slack) = READY.with_borrow_mut(|ready| (ready.turn_ns(), slack(ready)));
+        let turn_ns = READY.with_borrow_mut(Ready::turn_ns);
+        let slack = READY.with_borrow(slack);
         let (mut now, lifecycle_changed) = {
             let mut world = shared.world();
             let now = world.now().saturating_add(turn_ns);

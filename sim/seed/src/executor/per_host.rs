@@ -43,7 +43,7 @@ pub(super) fn run(
     first: NodeHandle,
     shared: Shared,
     spawned: Spawned,
-) -> (Report, Vec<NodeId>) {
+) -> (Box<Report>, Vec<NodeId>) {
     let hosts = shared.world().hosts.len();
     let mut ids: Vec<NodeId> = (0..=hosts).map(|_| create_node(runtime).id()).collect();
     let owner = spawned.by.task().map_or(hosts, |id| shared.world().tasks[id as usize].host);
@@ -75,9 +75,7 @@ fn panicked(world: &mut World, ids: &[NodeId], Panic { text, node }: Panic) {
             let boot = world.hosts[host].boot;
             world.schedule(now, Due::Panicked { host, boot, text });
         }
-        // The `Drop` of a task that a crashed host spawned.
-        Some(_) => {}
-        None => {
+        _ => {
             world.panic = Some(format!("a madsim task that belongs to no host: {text}"));
             world.schedule(now, Due::Phase);
         }
@@ -114,7 +112,7 @@ struct Dispatcher {
     /// The engine's alarms that madsim has a timer for.
     timers: BTreeSet<Time>,
     spin: SpinDetector,
-    report: Option<Report>,
+    report: Option<Box<Report>>,
     /// Wakes the future that waits for the report.
     main: Waker,
 }
@@ -276,7 +274,7 @@ impl Dispatcher {
     }
 
     /// Pauses every node, because `block_on` returns only when no task is runnable.
-    fn finish(&mut self, report: Report) {
+    fn finish(&mut self, report: Box<Report>) {
         for node in &self.nodes {
             self.handle.pause(node.id);
         }

@@ -2,8 +2,8 @@
 //! picks a branch and `tokio::sync::watch` orders its wake-ups. Left alone, tokio seeds that generator from a
 //! process-wide counter, so a seed would depend on the seeds that ran before it.
 //!
-//! tokio can only be seeded under `--cfg tokio_unstable`. The built-in nodes use neither `select!` nor `watch`,
-//! so the flag is optional.
+//! tokio can only be seeded under `--cfg tokio_unstable`. The built-in nodes use neither `select!` nor
+//! `watch`, so the flag is optional.
 
 use tokio_real::runtime::{Builder, Runtime};
 
