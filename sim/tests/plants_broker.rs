@@ -87,7 +87,9 @@ const PRODUCERS: &[Plant] = &[
     plant("window_of_one", "idempotent_once", SWARM, 10),
     // A new leader that knows nothing takes a later batch first, and holds the earlier one for known then.
     plant("producers_not_rebuilt", "idempotent_once", SWARM, 20).then(&["acked_never_lost"]),
-    plant("producer_id_reused", "idempotent_once", SWARM, 60).then(&["acked_never_lost"]),
+    // A batch that is taken for another producer's duplicate is acknowledged at that one's offset.
+    plant("producer_id_reused", "idempotent_once", SWARM, 60)
+        .then(&["acked_never_lost", "offsets_unique_and_gapless"]),
 ];
 
 /// What consumers that read together see of each other.

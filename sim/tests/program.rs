@@ -9,8 +9,8 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-/// Prints that a test leaves something out for want of a tool. Under `.ci/run`, which sets `CI_REQUIRE_TOOLS`,
-/// it fails the test instead.
+/// Prints that a test leaves something out for want of a tool. Under `.ci/run`, which sets
+/// `CI_REQUIRE_TOOLS`, it fails the test instead.
 pub fn skip(reason: &str) {
     assert!(std::env::var_os("CI_REQUIRE_TOOLS").is_none(), "CI may not skip this: {reason}");
     let thread = std::thread::current();

@@ -160,6 +160,10 @@ fn what_the_manual_names_is_there() {
 fn is_installed(words: &[&str]) -> bool {
     let program = words.iter().position(|w| *w == "--").and_then(|at| words.get(at + 1));
     let program = program.or(words.get(1).filter(|_| words[0] == "check-program"));
+    // It stands for the reader's own program.
+    if program.is_some_and(|name| name.starts_with("./")) {
+        return false;
+    }
     // With 5 it is there, and a library of it may make a system call that has no answer.
     let code = |name: &&str| wavetank(&["check-program", name]).status.code();
     let installed = program.is_none_or(|name| matches!(code(name), Some(0 | 5)));

@@ -194,8 +194,8 @@ pub trait Backend: Send + Sync + 'static {
     fn name(&self) -> &str;
     /// Starts an operation.
     fn submit(&self, op: Op) -> Ticket;
-    /// Like [`Op::ReadAt`], but reads what the device holds and not the page cache (`O_DIRECT`). The two differ
-    /// after a failed fsync. The default suits a backend whose fsync never fails that way.
+    /// Like [`Op::ReadAt`], but reads what the device holds and not the page cache (`O_DIRECT`). The
+    /// two differ after a failed fsync. The default suits a backend whose fsync never fails that way.
     fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
         self.submit(Op::ReadAt { file, offset, len })
     }

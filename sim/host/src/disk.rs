@@ -114,8 +114,9 @@ impl File {
         self.op(Op::Sync { file: self.inner.id, class }).await.map(drop)
     }
 
-    /// Makes durable a file that an earlier process wrote. `tail` is what the caller has read from `offset` to
-    /// the end; the bytes before it must be known to be durable. Recovery calls this before it relies on `tail`.
+    /// Makes durable a file that an earlier process wrote. `tail` is what the caller has read from
+    /// `offset` to the end; the bytes before it must be known to be durable. Recovery calls this before
+    /// it relies on `tail`.
     ///
     /// [`File::sync`] is not enough: after a failed fsync Linux marks the pages clean and keeps serving them,
     /// and the next fsync succeeds without writing them. Nor may the tail simply be written again, because a

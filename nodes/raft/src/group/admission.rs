@@ -1,6 +1,6 @@
-//! How much may wait at a leader, for a majority or for the state machine. A request stays even after its client
-//! has given up, so no limit on a connection bounds these. `max_waiters` bounds both their number and their
-//! bytes; what does not fit is refused before it enters the log.
+//! How much may wait at a leader, for a majority or for the state machine. A request stays even after
+//! its client has given up, so no limit on a connection bounds these. `max_waiters` bounds both their
+//! number and their bytes; what does not fit is refused before it enters the log.
 
 use host::Host;
 use raft::eraftpb::Entry;
@@ -38,8 +38,8 @@ impl Group {
         (self.config.max_waiters as usize).saturating_sub(self.waiting())
     }
 
-    /// How many of this turn's proposals are admitted, counted from the first. The last one may exceed the limit
-    /// on bytes, so that no size is refused forever.
+    /// How many of this turn's proposals are admitted, counted from the first. The last one may exceed
+    /// the limit on bytes, so that no size is refused forever.
     pub(super) fn admissible(&self) -> usize {
         let limit = self.config.max_waiters * BYTES_PER_WAITER;
         let mut bytes = self.waiting_bytes;

@@ -1,17 +1,18 @@
 //! Elections between nodes that disagree about who the voters are.
 //!
-//! A node that missed a membership change campaigns among the old voters, and without pre-vote each campaign
-//! raises its term. The candidate that can win may not be one of those voters, and so does not notice. If it
-//! needs the stale node's vote, each of its requests finds that the stale node has already voted for itself in
-//! that term, and only luck ends the race.
+//! A node that missed a membership change campaigns among the old voters, and without pre-vote each
+//! campaign raises its term. The candidate that can win may not be one of those voters, and so does not
+//! notice. If it needs the stale node's vote, each of its requests finds that the stale node has
+//! already voted for itself in that term, and only luck ends the race.
 //!
-//! So a node without a leader defers to a candidate that is not among its voters and has a longer log. It stops
-//! its election timer for one upper election timeout, which is enough for the candidate to learn the term from
-//! the rejection and ask again. Meanwhile it ignores candidates with shorter logs, which would raise the term too.
+//! So a node without a leader defers to a candidate that is not among its voters and has a longer log.
+//! It stops its election timer for one upper election timeout, which is enough for the candidate to
+//! learn the term from the rejection and ask again. Meanwhile it ignores candidates with shorter logs,
+//! which would raise the term too.
 //!
-//! This only delays timers and drops messages, so it cannot affect safety. A node defers at most once per term,
-//! so a candidate that never hears the answer cannot keep it from campaigning. Section 4.2.3 of Ongaro's
-//! dissertation describes the opposite case, in which a removed server disrupts a leader.
+//! This only delays timers and drops messages, so it cannot affect safety. A node defers at most once
+//! per term, so a candidate that never hears the answer cannot keep it from campaigning. Section 4.2.3
+//! of Ongaro's dissertation describes the opposite case, in which a removed server disrupts a leader.
 
 use host::Mono;
 use raft::eraftpb::{Message, MessageType};

@@ -1,6 +1,6 @@
-//! Reads with `O_DIRECT`, which asks the device instead of the page cache. The flag is set on the open file for
-//! the duration of one read, so no other read or write of that file may run concurrently.
-//! See open(2) for the alignment rules.
+//! Reads with `O_DIRECT`, which asks the device instead of the page cache. The flag is set on the open
+//! file for the duration of one read, so no other read or write of that file may run concurrently. See
+//! open(2) for the alignment rules.
 
 use std::fs::File;
 use std::io;
