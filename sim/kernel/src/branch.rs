@@ -5,9 +5,10 @@
 use std::sync::Arc;
 
 pub use seed::branch::Branch;
-use seed::outcome::Outcome;
+use seed::observe::Audience;
+use seed::outcome::{Examined, Outcome};
 use seed::registry::Registry;
-use seed::run::{Options, run};
+use seed::run::{Options, examine};
 use seed::scenario::Scenario;
 
 /// Runs a seed, and where it reaches the `sometimes` of `Options::explore` also as many branches from right
@@ -17,15 +18,27 @@ pub fn explore(
     registry: &'static Registry,
     options: &Options,
 ) -> Result<(Outcome, Vec<(Branch, Outcome)>), String> {
-    let outcome = run(scenario, registry, options)?;
+    let (root, branches) = explore_examined(scenario, registry, options)?;
+    Ok((root.outcome, branches.into_iter().map(|(branch, run)| (branch, run.outcome)).collect()))
+}
+
+/// Like [`explore`], with the evidence of each run.
+pub fn explore_examined(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+) -> Result<(Examined, Vec<(Branch, Examined)>), String> {
+    let run = |options: &Options| examine(scenario, registry, options, Audience::default());
+    let root = run(options)?;
+    let outcome = &root.outcome;
     let branches = options.explore.as_ref().map_or(0, |(_, branches)| *branches);
     let mut found = Vec::new();
     if let Some(at) = outcome.reached_at.filter(|_| !outcome.failed()) {
         for number in 1..=branches {
             let branch = Branch { at: at + 1, number };
             let options = Options { branch: Some(branch), explore: None, ..options.clone() };
-            found.push((branch, run(scenario, registry, &options)?));
+            found.push((branch, run(&options)?));
         }
     }
-    Ok((outcome, found))
+    Ok((root, found))
 }

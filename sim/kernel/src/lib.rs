@@ -7,8 +7,8 @@
 //! or a check needs this crate alone. Left out: printing, and workers; they are the command line's.
 
 pub use seed::{
-    Time, check, digest, doc, draw, event, fault, history, model, observe, outcome, plan, profile,
-    registry, run, scenario, workload,
+    Time, check, digest, doc, draw, event, evidence, fault, history, model, observe, outcome, plan,
+    profile, registry, run, scenario, workload,
 };
 
 /// The world of a run, and what its parts share.

@@ -19,7 +19,7 @@ use crate::study::Study;
 pub use incidents::Told;
 use seed::doc::{Doc, Item, Problem, Value};
 use seed::registry::{Builtin, Registry, unknown};
-use seed::scenario::{FULL, Scenario, today};
+use seed::scenario::{FULL, OPTIONAL_KEYS, Scenario, today};
 
 /// Why a scenario could not be loaded.
 #[derive(Debug)]
@@ -348,7 +348,9 @@ fn resolve(key: &str, known: &[&str]) -> Result<String, LoadError> {
     ends.retain(|k| key != "value" || !k.starts_with("profile."));
     let table = format!("{key}.");
     let below: Vec<&str> = known.iter().filter(|k| k.starts_with(&table)).copied().collect();
+    let optional = OPTIONAL_KEYS.iter().find(|k| **k == key || k.ends_with(&tails[0]));
     match ends.as_slice() {
+        [] if let Some(optional) = optional => Ok((*optional).to_string()),
         [one] => Ok((**one).to_string()),
         [] if (1..=KEYS_MAX).contains(&below.len()) => Err(LoadError::Usage(format!(
             "--set: `{key}` is a table here; its keys are {}",

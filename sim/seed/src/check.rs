@@ -8,6 +8,7 @@ use host::{Event, Mono, Role};
 
 use crate::Time;
 pub use crate::event::Instants;
+use crate::evidence::Evidence;
 use crate::world::World;
 
 /// One fact as a check sees it.
@@ -156,6 +157,11 @@ impl View<'_> {
         self.world.hosts[host].heap.allocated()
     }
 
+    /// Whether the run has an observer, such as a report that is being recorded.
+    pub fn observed(&self) -> bool {
+        self.world.observed.is_some()
+    }
+
     /// What the host said it is: `leader`, `follower` ...
     pub fn role(&self, host: usize) -> Option<&'static str> {
         self.roles.get(host).copied().flatten().map(|r| r.word)
@@ -295,8 +301,38 @@ host::settings! {
     }
 }
 
+/// What happens to all nodes at once, before clients read back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FinalFault {
+    /// Every host loses power.
+    #[default]
+    PowerLoss,
+    /// Every node's process is killed; the page caches survive.
+    Crash,
+    /// The nodes keep running.
+    None,
+}
+
+/// How a scenario's checks are configured.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CheckSettings {
+    /// `check.model`.
+    pub model: Option<String>,
+    /// `check.consistency`.
+    pub consistency: Option<String>,
+    /// `check.final_fault`.
+    pub final_fault: FinalFault,
+}
+
 /// A claim at work on one run.
 pub trait Check: Send {
+    /// Takes the scenario's settings, before the first fact. An error names the key that is wrong.
+    fn configure(&mut self, _settings: &CheckSettings) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Which facts it takes notice of, the same for as long as it lives. Most facts concern few checks,
     /// and asking all of them costs more than what they do.
     fn hears(&self) -> Hears {
@@ -336,6 +372,16 @@ pub trait Check: Send {
 
     /// Whether it reads back what was promised: a run ends with a blackout if one of its checks does.
     fn reads_back(&self) -> bool {
+        false
+    }
+
+    /// How much it examined, and why a pass would mean nothing if that is so. Asked once, after `conclude`.
+    fn evidence(&self, _view: &View<'_>) -> Evidence {
+        Evidence::default()
+    }
+
+    /// For `measures`: whether it also hears what happens before the load and after the metrics close.
+    fn hears_whole_run(&self) -> bool {
         false
     }
 

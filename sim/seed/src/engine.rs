@@ -19,6 +19,7 @@ use host::{Host, Members};
 use crate::Time;
 use crate::backend::SimBackend;
 use crate::branch::Branch;
+use crate::check::FinalFault;
 use crate::event::KernelEvent;
 use crate::executor::unsupported;
 use crate::fault::Fault;
@@ -76,6 +77,7 @@ pub(crate) struct Setup {
     pub settle_ns: Time,
     /// The claim for which clients read back after a blackout; without one there is none.
     pub reads_back: Option<String>,
+    pub final_fault: FinalFault,
     pub mask: Arc<Mask>,
     pub profile: Profile,
     pub until: Option<Time>,
@@ -99,6 +101,10 @@ pub(crate) struct Report {
     pub misfit: Option<String>,
     /// The first time that clients waited and nothing was scheduled.
     pub stall: Option<Stall>,
+    /// Whether the run went through all of its phases.
+    pub completed: bool,
+    /// Why loads of a completed run tested nothing.
+    pub untested: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,9 +9,10 @@ use std::task::{Context, Poll, Waker};
 use host::{Event, Facts, Role, Weight};
 
 use crate::Time;
-use crate::check::{Check, Conclusion, Excused, Fact, Finding, Measure, Property, View};
+use crate::check::{Check, Conclusion, Excused, Fact, Finding, Hears, Measure, Property, View};
 use crate::condition::Condition;
 use crate::event::{ClientEvent, KernelEvent, OpEnd};
+use crate::evidence::Evidence;
 use crate::mask::Op;
 use crate::observe::Seen;
 use crate::verdict::{Excuse, Line, Violation};
@@ -53,6 +54,8 @@ pub struct Watch {
     pub(crate) failed: bool,
     /// It was said that what it awaits has not come about.
     pub(crate) overdue: bool,
+    /// It measures, and so hears nothing while the metrics are closed.
+    measures_only: bool,
 }
 
 impl Watch {
@@ -63,7 +66,8 @@ impl Watch {
         expected: bool,
         check: Box<dyn Check>,
     ) -> Watch {
-        Watch { text, word, claim, expected, check, failed: false, overdue: false }
+        let measures_only = claim == Property::Measures && !check.hears_whole_run();
+        Watch { text, word, claim, expected, check, failed: false, overdue: false, measures_only }
     }
 }
 
@@ -125,6 +129,8 @@ pub struct History {
     pub(crate) roles: Vec<Option<Role>>,
     /// Moment at which each host took its present role; the latest leader is the leader.
     pub(crate) role_since: Vec<Time>,
+    /// Whether any node has reported the role `leader`.
+    pub(crate) had_leader: bool,
     pub(crate) violations: Vec<Violation>,
     /// The first violation of a check that nobody expected, by its place in `violations`.
     pub(crate) unsafe_at: Option<usize>,
@@ -181,6 +187,7 @@ impl History {
         if let Some(role) = event.role() {
             self.roles[host] = Some(role);
             self.role_since[host] = now;
+            self.had_leader |= role.word == "leader";
         }
         self.note_kernel(host, event);
         self.trigger(host, word);
@@ -195,7 +202,7 @@ impl History {
         let measured = self.measuring && !(self.preparing && host >= world.nodes);
         for watch in hearers {
             let watch = &mut self.watches[*watch];
-            if watch.failed || (watch.claim == Property::Measures && !measured) {
+            if watch.failed || (watch.measures_only && !measured) {
                 continue;
             }
             let observed = watch.check.observe(&fact, &view);
@@ -322,6 +329,35 @@ impl History {
             self.violated(violation, expected);
         }
         undecided
+    }
+
+    /// Merges the evidence of all checks. A violation that a check found at the end of the run is dated by
+    /// the operation that it blames.
+    pub(crate) fn evidence(&mut self, world: &World) -> Evidence {
+        let view = View { world, roles: &self.roles };
+        let mut all = Evidence::default();
+        for (index, watch) in self.watches.iter().enumerate() {
+            let evidence = watch.check.evidence(&view);
+            let blamed = evidence.operations.iter().find(|operation| operation.blamed);
+            let violation = self.violations.iter_mut().find(|v| v.check == watch.word);
+            if let Some((operation, violation)) = blamed.zip(violation) {
+                violation.at_ns = operation.completed_ns.unwrap_or(violation.at_ns);
+            }
+            all.merge(evidence);
+            let can_fail = matches!(watch.claim, Property::Always | Property::Eventually);
+            if can_fail && !self.heard_its_subject(index) {
+                all.not_exercised.push(watch.word.clone());
+            }
+        }
+        all
+    }
+
+    /// Whether a watch heard any event beyond the kernel's own, unless those are all that it listens to.
+    fn heard_its_subject(&self, watch: usize) -> bool {
+        let kernel = TypeId::of::<KernelEvent>();
+        let Hears::Only(types) = self.watches[watch].check.hears() else { return true };
+        let mut subjects = types.iter().filter(|of| **of != kernel).peekable();
+        subjects.peek().is_none() || subjects.any(|of| self.hearers.iter().any(|h| h.of == *of))
     }
 
     fn violated(&mut self, violation: Violation, expected: bool) {

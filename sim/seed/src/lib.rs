@@ -26,6 +26,7 @@ pub mod digest;
 pub mod draw;
 mod engine;
 pub mod event;
+pub mod evidence;
 mod executor;
 pub mod fault;
 pub mod history;

@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use crate::Time;
 use crate::check::Measure;
 use crate::digest::Entry;
+use crate::evidence::Evidence;
 use crate::plan::{Drawn, Fired, Op, Plan};
 pub use crate::verdict::{Class, Excuse, Line, Verdict, Violation, Why, exit};
 use crate::world::Sight;
@@ -171,5 +172,28 @@ impl Outcome {
             "shown": self.shown,
             "cure": cure.map(|c| c.json(None)),
         })
+    }
+}
+
+/// A run's outcome together with its evidence.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Examined {
+    /// The verdict, violations and metrics.
+    pub outcome: Outcome,
+    /// What the verdict rests on.
+    pub evidence: Evidence,
+}
+
+impl Examined {
+    /// The documented JSON object of the run; `cure` is the outcome of the scenario's cure.
+    pub fn json(&self, cure: Option<&Outcome>) -> Value {
+        let mut object = self.outcome.json(cure);
+        object["checked"] = json!(self.evidence.counts);
+        object["not_exercised"] = json!(self.evidence.not_exercised);
+        object["undecided"] = json!(self.outcome.undecided);
+        object["mistake"] = json!(self.evidence.mistake);
+        object["operations"] = json!(self.evidence.operations);
+        object
     }
 }

@@ -48,6 +48,8 @@ pub struct Word<T> {
     pub dated: bool,
     /// Checks that hold whatever happens to it, as a scenario writes them; nodes only.
     pub promises: &'static [&'static str],
+    /// The default of `duration_jitter`; nodes only.
+    pub(crate) duration_jitter: Option<&'static str>,
     make: Maker<T>,
     fits: Option<Fits>,
 }
@@ -60,7 +62,8 @@ impl<T> Word<T> {
     ) -> Word<T> {
         let (fields, make) = (C::fields(), Box::new(make));
         let (events, plants, dated, promises, fits) = (&[], &[], false, &[], None);
-        Word { word, about, fields, events, plants, dated, promises, make, fits }
+        let duration_jitter = None;
+        Word { word, about, fields, events, plants, dated, promises, duration_jitter, make, fits }
     }
 
     /// Makes the thing. The error names the parameter (empty: all of them together) and says why.
@@ -111,6 +114,11 @@ impl<T> Word<T> {
     /// the kinds `always` and `eventually`. They are watched where a scenario names none of these kinds.
     pub fn promising(self, promises: &'static [&'static str]) -> Word<T> {
         Word { promises, ..self }
+    }
+
+    /// The same word, for a node whose scenarios have this `duration_jitter` unless they set their own.
+    pub fn with_duration_jitter(self, share: &'static str) -> Word<T> {
+        Word { duration_jitter: Some(share), ..self }
     }
 }
 

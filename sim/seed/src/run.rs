@@ -8,6 +8,7 @@
 mod build;
 mod ledger;
 mod shell;
+mod verdict;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -20,19 +21,19 @@ use madsim::runtime::Runtime;
 
 use crate::Time;
 use crate::branch::Branch;
-use crate::check::{Instants, Measure, Unit};
+use crate::check::{Measure, Unit};
 use crate::draw::Draws;
-use crate::engine::{Engine, PlanLine, Report, Setup};
+use crate::engine::{Engine, PlanLine, Setup};
+use crate::evidence::{Mistake, MistakeKind};
 use crate::executor;
 use crate::history::{History, Trace, Watch};
 use crate::observe::Audience;
-use crate::outcome::{Class, Outcome, SymptomSeen, Verdict};
+use crate::outcome::{Examined, Outcome, Verdict};
 use crate::panics::{contain_panics, contained};
 use crate::plan::{Plan, Sky};
 use crate::registry::{Property, Registry, near, unknown};
-use crate::scenario::{Scenario, Symptom};
+use crate::scenario::{Scenario, Symptom, duration_jitter};
 use crate::shared::Plugin;
-use crate::world::World;
 
 /// What a poll costs the clock on average, in nanoseconds (drawn from 50 to 100).
 const POLL_NS: u64 = 75;
@@ -106,6 +107,47 @@ pub fn run_before(
     options: &Options,
     audience: Audience,
 ) -> Result<Outcome, String> {
+    examine(scenario, registry, options, audience).map(|examined| examined.outcome)
+}
+
+/// Like [`run_before`], and also returns the evidence for the verdict.
+///
+/// If no client succeeded, the seed is run a second time without faults. That tells a mistake in the setup,
+/// which is `vacuous`, from a system that the faults broke.
+pub fn examine(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    audience: Audience,
+) -> Result<Examined, String> {
+    let is_setup = |mistake: &mut Mistake| mistake.kind == MistakeKind::Setup;
+    let mut examined = run_once(scenario, registry, options, audience)?;
+    let Examined { outcome, evidence } = &mut examined;
+    let Some(mut mistake) = evidence.mistake.take_if(is_setup) else { return Ok(examined) };
+    if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
+        let calm = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
+        let mut calm = run_once(scenario, registry, &calm, Audience::default())?;
+        let Some(confirmed) = calm.evidence.mistake.take_if(is_setup) else {
+            outcome.undecided.push("no client succeeded under this seed's faults".to_string());
+            return Ok(examined);
+        };
+        mistake = confirmed;
+    }
+    outcome.verdict = Verdict::Vacuous;
+    outcome.class = None;
+    outcome.violations.clear();
+    outcome.undecided.clear();
+    evidence.operations.clear();
+    evidence.mistake = Some(mistake);
+    Ok(examined)
+}
+
+fn run_once(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    audience: Audience,
+) -> Result<Examined, String> {
     let draws = Draws::new(options.seed);
     let boot = scenario.boot(registry, &draws)?;
     let mut plan = match &options.plan {
@@ -160,10 +202,12 @@ fn watches(
     let named = scenario.checks.iter().map(|c| (c.word.as_str(), c.argument.as_deref(), &*c.text));
     let measures = registry.checks.iter().filter(|c| c.claim == Property::Measures);
     let all = named.chain(measures.map(|c| (c.word, None, c.word)));
+    let settings = scenario.check_settings();
     let watch = |(word, argument, text): (&str, Option<&str>, &str)| {
         let known = registry.check(word).expect("resolved");
-        let (check, both) = ((known.make)(argument)?, (text.to_string(), word.to_string()));
-        Ok(Watch::new(both, known.claim, expected(word), check))
+        let mut check = (known.make)(argument)?;
+        check.configure(&settings)?;
+        Ok(Watch::new((text.to_string(), word.to_string()), known.claim, expected(word), check))
     };
     all.filter(|(word, ..)| !mute.iter().any(|m| m == word)).map(watch).collect()
 }
@@ -207,10 +251,11 @@ fn setup(
         before,
         lines,
         boot_ns: nanos(scenario.head.boot),
-        duration_ns: nanos(scenario.head.duration).min(plan.load.unwrap_or(Time::MAX)),
+        duration_ns: load_ns(scenario, options.seed).min(plan.load.unwrap_or(Time::MAX)),
         recovery_ns: nanos(scenario.head.recovery),
         settle_ns: nanos(scenario.head.settle),
         reads_back: reads_back(scenario, registry)?,
+        final_fault: scenario.check_settings().final_fault,
         mask: Arc::new(plan.mask.clone()),
         profile,
         until: options.until,
@@ -219,6 +264,13 @@ fn setup(
         look_at: options.look_at,
         audience,
     })
+}
+
+/// The longest that the load lasts under this seed: `duration`, lengthened by `duration_jitter`.
+fn load_ns(scenario: &Scenario, seed: u64) -> Time {
+    let duration_ns = nanos(scenario.head.duration);
+    let most_ns = duration_ns / 1_000_000 * u64::from(duration_jitter(scenario).0);
+    duration_ns + Draws::new(seed).stream("duration jitter", 0, 0).between(0, most_ns)
 }
 
 /// The claim of the scenario for which there is a blackout. Muting it does not change what happens.
@@ -248,7 +300,7 @@ fn on_thread(
     setup: Setup,
     watches: Vec<Watch>,
     plan: Plan,
-) -> Result<Outcome, String> {
+) -> Result<Examined, String> {
     if options.perturbed {
         // Keys that are taken from the operating system before the runtime can seed them.
         let _ = RandomState::new();
@@ -295,140 +347,12 @@ fn on_thread(
         return Err(executor::unsupported::TOKIO_SPAWN.to_string());
     }
     let plan = ledger::with_strikes(plan, &world);
-    judge(scenario, options, plan, (world, history, report), canary)
+    verdict::judge(scenario, options, plan, (world, history, report), canary)
 }
 
 /// What hash order this thread would give: a pure function of seed and of how many maps there were.
 fn canary() -> u64 {
     RandomState::new().hash_one(0u64)
-}
-
-fn judge(
-    scenario: &Scenario,
-    options: &Options,
-    plan: Plan,
-    (mut world, mut history, report): (World, History, Report),
-    canary: (u64, u64),
-) -> Result<Outcome, String> {
-    let virtual_ns = world.now();
-    let branched = options.branch.is_some() && options.plan.is_none();
-    let Instants { load_began, load_ended, .. } = world.instants;
-    let load_ns =
-        load_began.map_or(0, |began| load_ended.unwrap_or(virtual_ns).saturating_sub(began));
-    let undecided = history.conclude(&world);
-    // What was excused in the end counts too.
-    let measures = measured(&world, &history);
-    let shown = symptoms(scenario, &plan, &history, &measures)?;
-    // Among several the lowest exit code wins, and that of safety is the lowest.
-    let class = if history.unsafe_at.is_some() { Some(Class::Safety) } else { report.class };
-    let min_acks = plan.min_acks(scenario.min_acks);
-    let verdict = match class {
-        Some(_) => Verdict::Fail,
-        None if history.acks < min_acks => Verdict::Vacuous,
-        None if !undecided.is_empty() => Verdict::Unknown,
-        None if shown.is_empty() => Verdict::Pass,
-        None if shown.iter().all(|s| s.holds) => Verdict::Shown,
-        None => Verdict::NotShown,
-    };
-    let seen = world.moments.seen();
-    let moments = seen.map(|(at, host, word)| (at, world.hosts[host].name.clone(), word)).collect();
-    let sometimes = history
-        .watches
-        .iter()
-        .filter(|w| w.claim == Property::Sometimes)
-        .map(|w| (w.word.clone(), w.check.count()))
-        .collect();
-    Ok(Outcome {
-        scenario: scenario.name.clone(),
-        seed: options.seed,
-        verdict,
-        min_acks,
-        class,
-        digest: world.digest.hex(),
-        checkpoints: world.digest.checkpoints().to_vec(),
-        canary,
-        virtual_ns,
-        load_ns,
-        events: world.digest.entries(),
-        polls: world.polls,
-        poll_tax_ppm: tax(world.polls, virtual_ns),
-        measures,
-        sometimes,
-        faults: ledger::tally(&plan, &report, &world),
-        idle: ledger::idle(&plan, branched, (&world, &history, &report)),
-        watched: history.claims(),
-        excused: history.excused(),
-        shown,
-        drawn: plan.drawn,
-        fired: report.fired.into_iter().map(|(_, fired)| fired).collect(),
-        violations: history.violations(),
-        asked: history.asked,
-        undecided,
-        charged: world.charged.into_iter().collect(),
-        trace: history.trace,
-        moments,
-        reached_at: history.reached_at,
-        entries: world.digest.take_entries(),
-        sight: report.sight,
-    })
-}
-
-/// What the checks measured, and what the machinery did.
-fn measured(world: &World, history: &History) -> Vec<Measure> {
-    let mut measures = history.measures.clone();
-    if measures.is_empty() {
-        let view = crate::check::View { world, roles: &history.roles };
-        measures = history.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
-    }
-    for excused in history.watches.iter().filter_map(|w| w.check.excused()) {
-        measures.push(Measure { name: excused.name, value: excused.count, unit: Unit::Count });
-    }
-    for (name, value, unit) in [
-        ("frames", world.frames, Unit::Count),
-        ("frame_bytes", world.frame_bytes, Unit::Bytes),
-        ("device_syncs", world.device_syncs, Unit::Count),
-        ("nodes_excused", world.nodes_excused, Unit::Count),
-        ("nodes_refused", world.nodes_refused, Unit::Count),
-    ] {
-        measures.push(Measure { name, value, unit });
-    }
-    measures
-}
-
-fn symptoms(
-    scenario: &Scenario,
-    plan: &Plan,
-    history: &History,
-    measures: &[Measure],
-) -> Result<Vec<SymptomSeen>, String> {
-    let Some(shows) = &scenario.shows else { return Ok(Vec::new()) };
-    let seen = |(text, symptom): &(String, Symptom)| {
-        let (value, holds) = match symptom {
-            Symptom::Violates(check) => {
-                let violated = history.violations.iter().any(|v| v.check == *check);
-                (if violated { "violated" } else { "holds" }.to_string(), violated)
-            }
-            Symptom::Measured { name, compare, value } => {
-                match measures.iter().find(|m| m.name == name) {
-                    Some(m) => {
-                        let holds = Symptom::holds(*compare, value, m);
-                        (show(m), holds.map_err(|why| format!("shows.symptoms: `{text}`: {why}"))?)
-                    }
-                    // Some measures need an acknowledged write; without one the run is vacuous anyway, or a
-                    // plan left it out.
-                    None if history.acks < scenario.min_acks || !plan.is_whole() => {
-                        ("not measured".to_string(), false)
-                    }
-                    None => {
-                        let unknown = unknown("measure", name, measures.iter().map(|m| m.name));
-                        return Err(format!("shows.symptoms: `{text}`: {unknown}"));
-                    }
-                }
-            }
-        };
-        Ok(SymptomSeen { symptom: text.clone(), value, holds })
-    };
-    shows.symptoms.iter().map(seen).collect()
 }
 
 /// A measure for people.

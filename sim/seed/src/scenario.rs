@@ -6,10 +6,13 @@ mod incident;
 pub mod keys;
 mod loads;
 mod promised;
+mod settings;
 pub mod sibling;
 mod storm;
 
 pub use incident::Incident;
+pub use settings::OPTIONAL_KEYS;
+pub(crate) use settings::duration_jitter;
 pub use storm::today;
 
 use std::collections::BTreeMap;

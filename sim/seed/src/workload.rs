@@ -5,6 +5,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use host::settings::Setting;
 use host::{Host, Members};
@@ -70,6 +71,15 @@ pub trait Load: Send + Sync {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture;
     /// One client's reading back after the blackout of what it was promised.
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture;
+    /// How long a client retries reading back. The run waits this long in addition to `settle`.
+    fn read_back_timeout(&self) -> Duration {
+        Duration::ZERO
+    }
+    /// Why this load tested nothing, if that is so: "the group `billing` read no record of `orders`".
+    /// Asked after the run; an answer makes the run `vacuous`.
+    fn untested(&self) -> Option<String> {
+        None
+    }
 }
 
 /// One client: its machine, its number, and the cluster it talks to.

@@ -10,7 +10,7 @@ use host::Host;
 use super::{ASK_EVERY_NS, DARK_NS, Engine, LOOK_EVERY_NS, PREPARE_NS, PlanLine, Stage};
 use crate::Time;
 use crate::backend::SimBackend;
-use crate::check::{Property, Standing, View};
+use crate::check::{FinalFault, Property, Standing, View};
 use crate::event::KernelEvent;
 use crate::history::{History, Trigger};
 use crate::outcome::{Class, Violation};
@@ -296,16 +296,39 @@ impl Engine {
             self.shared.history().close_measures(&world);
         }
         if self.setup.reads_back.is_none() {
-            self.stage = Stage::Over;
-            return;
+            return self.complete();
         }
-        self.enter(Stage::Dark { until: now + DARK_NS }, "blackout");
+        self.final_fault(now);
+    }
+
+    /// Takes all nodes down at once, as `check.final_fault` says.
+    fn final_fault(&mut self, now: Time) {
+        let fault = self.setup.final_fault;
+        let until = if fault == FinalFault::None { now } else { now + DARK_NS };
+        self.enter(Stage::Dark { until }, "blackout");
         let mut world = self.shared.world();
         for host in 0..world.nodes {
-            let mut rng = world.draws.stream("blackout", world.identity(host), 0);
-            world.power_loss(host, &mut rng, None);
+            match fault {
+                FinalFault::PowerLoss => {
+                    let mut rng = world.draws.stream("blackout", world.identity(host), 0);
+                    world.power_loss(host, &mut rng, None);
+                }
+                FinalFault::Crash => {
+                    world.crash(host);
+                }
+                FinalFault::None => {}
+            }
         }
-        world.schedule(now + DARK_NS, Due::Phase);
+        world.schedule(until, Due::Phase);
+    }
+
+    /// Ends a run that went through all of its phases.
+    fn complete(&mut self) {
+        // The clients of a workload share its load, so only the first one is asked.
+        let loads = (0..).zip(&self.setup.loads).filter(|(number, (_, first))| number == first);
+        self.report.untested = loads.filter_map(|(_, (load, _))| load.untested()).collect();
+        self.report.completed = true;
+        self.stage = Stage::Over;
     }
 
     /// Something good did not happen in time. It is said once, and not again after the blackout.
@@ -348,7 +371,9 @@ impl Engine {
         }
         let overdue = self.is_away();
         self.shared.world().overdue = overdue;
-        let until = now + self.setup.settle_ns.max(self.setup.duration_ns);
+        let retries = self.setup.loads.iter().map(|(load, _)| load.read_back_timeout()).max();
+        let retries_ns = host::unit::nanos(retries.unwrap_or_default());
+        let until = now + retries_ns + self.setup.settle_ns.max(self.setup.duration_ns);
         self.enter(Stage::ReadBack { until }, "read_back_begins");
         self.shared.world().schedule(until, Due::Phase);
         let all = (0..self.setup.loads.len()).collect();
@@ -358,9 +383,13 @@ impl Engine {
     fn finish_read_back(&mut self, clients_left: usize) {
         let check = self.setup.reads_back.clone().filter(|_| clients_left > 0);
         if let Some(check) = check {
-            let text = format!("{clients_left} clients have not read back what they were promised");
+            let text = format!(
+                "{clients_left} of {} clients were still reading back when the time for it ran out; \
+                 if the system is only slow to recover, raise `settle`",
+                self.setup.loads.len()
+            );
             self.liveness(check, text);
         }
-        self.stage = Stage::Over;
+        self.complete();
     }
 }

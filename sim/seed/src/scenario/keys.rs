@@ -7,7 +7,7 @@
 use host::settings::{Field, Settings};
 
 use super::storm::{SwarmHead, ToleranceHead};
-use super::{Budget, CheckHead, Cluster, Head, Incident, Limits, ShowsHead};
+use super::{Budget, CheckHead, Cluster, Head, Incident, Limits, ShowsHead, settings};
 use crate::plan::FaultHead;
 
 /// A table's name and its keys.
@@ -24,14 +24,14 @@ fn keys(own: Vec<Field>, more: &[(&'static str, &'static str, &'static str)]) ->
 /// All tables of a scenario; the empty name is the head.
 pub fn tables() -> Vec<Table> {
     vec![
-        ("", keys(Head::fields(), HEAD)),
+        ("", keys([Head::fields(), settings::head_fields()].concat(), HEAD)),
         ("cluster", keys(Cluster::fields(), CLUSTER)),
         ("workload", keys(Vec::new(), WORKLOAD)),
         ("swarm", keys(SwarmHead::fields(), SWARM)),
         ("tolerates", ToleranceHead::fields()),
         ("fault", keys(FaultHead::fields(), FAULT)),
         ("when", keys(Vec::new(), WHEN)),
-        ("check", keys(CheckHead::fields(), CHECK)),
+        ("check", keys([CheckHead::fields(), settings::check_fields()].concat(), CHECK)),
         ("shows", keys(ShowsHead::fields(), SHOWS)),
         ("incident", Incident::fields()),
         ("measure", keys(Vec::new(), MEASURE)),

@@ -5,12 +5,51 @@
 
 use std::collections::BTreeMap;
 
-use super::CheckUse;
+use super::{CheckUse, settings};
+use crate::check::CheckSettings;
 use crate::doc::{Effective, Reader};
 use crate::registry::{Property, Registry, unknown};
 
 /// Reads the checks that the scenario names, or that its node promises.
 pub(super) fn checks(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> {
+    let settings =
+        settings::read(r, node, registry.node(node).and_then(|node| node.duration_jitter));
+    let mut checks = listed(r, registry, node);
+    if settings.consistency.is_some() {
+        use_consistency(r, registry, &mut checks);
+    }
+    validate(r, registry, &checks, &settings);
+    checks
+}
+
+/// `check.consistency` is checked by `consistent`, and overrides `linearizable`.
+fn use_consistency(r: &mut Reader<'_>, registry: &Registry, checks: &mut Vec<CheckUse>) {
+    const WORD: &str = "consistent";
+    if registry.check(WORD).is_none() {
+        return r.problem("check.consistency", format!("this program has no check `{WORD}`"));
+    }
+    checks.retain(|check| check.word != "linearizable" && check.word != WORD);
+    checks.push(CheckUse { text: WORD.to_string(), word: WORD.to_string(), argument: None });
+}
+
+/// Reports the first setting that a check refuses.
+fn validate(
+    r: &mut Reader<'_>,
+    registry: &Registry,
+    checks: &[CheckUse],
+    settings: &CheckSettings,
+) {
+    let refusal = |check: &CheckUse| {
+        let mut check = (registry.check(&check.word)?.make)(check.argument.as_deref()).ok()?;
+        check.configure(settings).err()
+    };
+    if let Some(why) = checks.iter().find_map(refusal) {
+        r.problem("check", why);
+    }
+}
+
+/// The checks in the lists of `[check]`, or the node's promises.
+fn listed(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> {
     let mut out: Vec<CheckUse> = Vec::new();
     let mut promised = promises(r, registry, node);
     for claim in [Property::Always, Property::Eventually, Property::Sometimes] {

@@ -1,0 +1,119 @@
+//! What a verdict rests on: how much was checked, what could not be checked, and the operations behind a
+//! violation. Checks and loads each report their own part after the run, and [`crate::run::examine`] merges
+//! the parts.
+//!
+//! Evidence is derived from events that are already in the digest, so it is not part of the digest.
+
+use serde::Serialize;
+
+use crate::Time;
+
+/// What one check, or all checks of a run, examined.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Evidence {
+    /// How much was checked, in the order in which it is printed.
+    pub counts: Vec<Count>,
+    /// Why a pass would mean nothing. Any entry makes the run `vacuous`.
+    pub gaps: Vec<String>,
+    /// Checks that saw no event of their subject, for example a Raft invariant on a program.
+    pub not_exercised: Vec<String>,
+    /// A mistake in the test, as opposed to a bug in the system under test.
+    pub mistake: Option<Mistake>,
+    /// The client operations that show the first violation, in order of invocation.
+    pub operations: Vec<Operation>,
+    /// The clients' history as EDN. Only a run with an observer renders it.
+    pub history: Option<String>,
+}
+
+impl Evidence {
+    /// Adds a count. `what` is a plural noun phrase that follows the number: "writes acknowledged".
+    pub fn count(mut self, count: u64, what: &'static str) -> Evidence {
+        self.counts.push(Count { count, what });
+        self
+    }
+
+    /// Adds a reason why the run is vacuous.
+    pub fn gap(mut self, why: impl Into<String>) -> Evidence {
+        self.gaps.push(why.into());
+        self
+    }
+
+    /// Reports a mistake in the test.
+    pub fn mistake(mut self, kind: MistakeKind, text: impl Into<String>) -> Evidence {
+        self.mistake = Some(Mistake { kind, text: text.into() });
+        self
+    }
+
+    /// Adds another check's evidence. A count that both report appears once.
+    pub(crate) fn merge(&mut self, other: Evidence) {
+        for count in other.counts {
+            if self.counts.iter().all(|known| known.what != count.what) {
+                self.counts.push(count);
+            }
+        }
+        for gap in other.gaps {
+            if !self.gaps.contains(&gap) {
+                self.gaps.push(gap);
+            }
+        }
+        let mistakes = self.mistake.take().into_iter().chain(other.mistake);
+        self.mistake = mistakes.min_by_key(|mistake| mistake.kind);
+        if self.operations.is_empty() {
+            self.operations = other.operations;
+        }
+        self.history = self.history.take().or(other.history);
+    }
+}
+
+/// One number of a verdict's evidence.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Count {
+    /// How many.
+    pub count: u64,
+    /// Of what: "writes acknowledged".
+    pub what: &'static str,
+}
+
+/// A mistake in the test. It fails a sweep even if only one seed has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Mistake {
+    /// Which part of the test is wrong.
+    pub kind: MistakeKind,
+    /// What is wrong and what to do. Lines after the first quote the output of a program.
+    pub text: String,
+}
+
+/// The kinds of mistakes. If a run has several, the first in this list is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum MistakeKind {
+    /// A client printed something that cannot be judged. The run is `unknown`.
+    ClientOutput,
+    /// No client succeeded. The seed is run again without faults, and if no client succeeds then either,
+    /// the run is `vacuous` whatever else failed.
+    Setup,
+    /// A client did not read back what it had written. The run is `vacuous`.
+    NoReadBack,
+}
+
+/// A client operation that takes part in a violation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Operation {
+    /// The client's host.
+    pub host: String,
+    /// When it was invoked. For an operation reported only on completion: when its command started.
+    pub invoked_ns: Time,
+    /// When it completed, if it did.
+    pub completed_ns: Option<Time>,
+    /// What the client asked and what it was told, with the client's own keys and values.
+    pub text: String,
+    /// Whether its result is the one that cannot be explained.
+    pub blamed: bool,
+    /// Whether it ran after the final fault.
+    pub is_final: bool,
+}

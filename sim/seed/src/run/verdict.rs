@@ -1,0 +1,193 @@
+//! From a finished run to its verdict. A failure decides first. Without one, the run passes only if its
+//! checks and loads have evidence that something was tested; otherwise it is `vacuous` or `unknown`, and
+//! [`Outcome::undecided`] says why.
+
+use super::{Options, ledger, show, tax};
+use crate::check::{Instants, Measure, Property, Unit, View};
+use crate::engine::Report;
+use crate::evidence::{Evidence, MistakeKind};
+use crate::history::History;
+use crate::outcome::{Class, Examined, Outcome, SymptomSeen, Verdict};
+use crate::plan::{Plan, Selector};
+use crate::registry::unknown;
+use crate::scenario::{Scenario, Symptom};
+use crate::world::World;
+
+/// Asks the checks for their conclusions and evidence, and decides.
+pub(super) fn judge(
+    scenario: &Scenario,
+    options: &Options,
+    plan: Plan,
+    (mut world, mut history, report): (World, History, Report),
+    canary: (u64, u64),
+) -> Result<Examined, String> {
+    let virtual_ns = world.now();
+    let branched = options.branch.is_some() && options.plan.is_none();
+    let Instants { load_began, load_ended, .. } = world.instants;
+    let load_ns =
+        load_began.map_or(0, |began| load_ended.unwrap_or(virtual_ns).saturating_sub(began));
+    let mut undecided = history.conclude(&world);
+    let evidence = evidence(scenario, &plan, (&world, &mut history, &report));
+    // What was excused in the end counts too.
+    let measures = measured(&world, &history);
+    let shown = symptoms(scenario, &plan, &history, &measures)?;
+    // Among several the lowest exit code wins, and that of safety is the lowest.
+    let class = if history.unsafe_at.is_some() { Some(Class::Safety) } else { report.class };
+    let min_acks = plan.min_acks(scenario.min_acks);
+    let mistake = evidence.mistake.as_ref().map(|mistake| mistake.kind);
+    let verdict = match class {
+        Some(_) => Verdict::Fail,
+        None if mistake == Some(MistakeKind::ClientOutput) => Verdict::Unknown,
+        None if mistake.is_some() || !evidence.gaps.is_empty() => Verdict::Vacuous,
+        None if history.acks < min_acks => Verdict::Vacuous,
+        None if !undecided.is_empty() => Verdict::Unknown,
+        None if shown.is_empty() => Verdict::Pass,
+        None if shown.iter().all(|s| s.holds) => Verdict::Shown,
+        None => Verdict::NotShown,
+    };
+    if history.acks < min_acks && mistake.is_none() {
+        let acks = history.acks;
+        undecided
+            .push(format!("{acks} operations were acknowledged; min_acks asks for {min_acks}"));
+    }
+    undecided.extend(evidence.gaps.iter().cloned());
+    let seen = world.moments.seen();
+    let moments = seen.map(|(at, host, word)| (at, world.hosts[host].name.clone(), word)).collect();
+    let sometimes = history.watches.iter().filter(|w| w.claim == Property::Sometimes);
+    let sometimes = sometimes.map(|w| (w.word.clone(), w.check.count())).collect();
+    let outcome = Outcome {
+        scenario: scenario.name.clone(),
+        seed: options.seed,
+        verdict,
+        min_acks,
+        class,
+        digest: world.digest.hex(),
+        checkpoints: world.digest.checkpoints().to_vec(),
+        canary,
+        virtual_ns,
+        load_ns,
+        events: world.digest.entries(),
+        polls: world.polls,
+        poll_tax_ppm: tax(world.polls, virtual_ns),
+        measures,
+        sometimes,
+        faults: ledger::tally(&plan, &report, &world),
+        idle: ledger::idle(&plan, branched, (&world, &history, &report)),
+        watched: history.claims(),
+        excused: history.excused(),
+        shown,
+        drawn: plan.drawn,
+        fired: report.fired.into_iter().map(|(_, fired)| fired).collect(),
+        violations: history.violations(),
+        asked: history.asked,
+        undecided,
+        charged: world.charged.into_iter().collect(),
+        trace: history.trace,
+        moments,
+        reached_at: history.reached_at,
+        entries: world.digest.take_entries(),
+        sight: report.sight,
+    };
+    Ok(Examined { outcome, evidence })
+}
+
+/// The evidence of the checks, the loads and the plan.
+fn evidence(
+    scenario: &Scenario,
+    plan: &Plan,
+    (world, history, report): (&World, &mut History, &Report),
+) -> Evidence {
+    let mut evidence = history.evidence(world);
+    evidence.gaps.extend(report.untested.iter().cloned());
+    let wants_leader = |on: &Selector| match on {
+        Selector::Named(names) => names.iter().any(|name| name == "leader"),
+        other => *other == Selector::Leader,
+    };
+    if let Some(line) = plan.drawn.iter().find(|line| wants_leader(&line.on))
+        && !history.had_leader
+    {
+        let node = &scenario.cluster.node.0;
+        evidence.gaps.push(format!(
+            "the fault `{}` is aimed at the leader, but no `{node}` node ever reported that role; name a \
+             host (`on = \"n1\"`) or use `on = \"one\"`",
+            line.kind
+        ));
+    }
+    let watched = history.claims();
+    if watched > 0 && evidence.not_exercised.len() as u64 == watched {
+        let checks = evidence.not_exercised.join(", ");
+        evidence.gaps.push(format!("no check saw an event of its subject: {checks}"));
+    }
+    // A run that was stopped early, or whose load was shrunk, is not expected to cover everything. Nor is
+    // a scenario that asks for no acknowledgement.
+    let is_whole = plan.is_whole() && scenario.min_acks > 0;
+    if !is_whole || !report.completed {
+        evidence.gaps.clear();
+    }
+    evidence.mistake = evidence.mistake.filter(|mistake| match mistake.kind {
+        MistakeKind::ClientOutput => true,
+        MistakeKind::Setup => {
+            is_whole && (report.completed || report.class.is_some() || world.stop)
+        }
+        MistakeKind::NoReadBack => report.completed,
+    });
+    evidence
+}
+
+/// What the checks measured, and what the machinery did.
+fn measured(world: &World, history: &History) -> Vec<Measure> {
+    let mut measures = history.measures.clone();
+    if measures.is_empty() {
+        let view = View { world, roles: &history.roles };
+        measures = history.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
+    }
+    for excused in history.watches.iter().filter_map(|w| w.check.excused()) {
+        measures.push(Measure { name: excused.name, value: excused.count, unit: Unit::Count });
+    }
+    for (name, value, unit) in [
+        ("frames", world.frames, Unit::Count),
+        ("frame_bytes", world.frame_bytes, Unit::Bytes),
+        ("device_syncs", world.device_syncs, Unit::Count),
+        ("nodes_excused", world.nodes_excused, Unit::Count),
+        ("nodes_refused", world.nodes_refused, Unit::Count),
+    ] {
+        measures.push(Measure { name, value, unit });
+    }
+    measures
+}
+
+fn symptoms(
+    scenario: &Scenario,
+    plan: &Plan,
+    history: &History,
+    measures: &[Measure],
+) -> Result<Vec<SymptomSeen>, String> {
+    let Some(shows) = &scenario.shows else { return Ok(Vec::new()) };
+    let seen = |(text, symptom): &(String, Symptom)| {
+        let (value, holds) = match symptom {
+            Symptom::Violates(check) => {
+                let violated = history.violations.iter().any(|v| v.check == *check);
+                (if violated { "violated" } else { "holds" }.to_string(), violated)
+            }
+            Symptom::Measured { name, compare, value } => {
+                match measures.iter().find(|m| m.name == name) {
+                    Some(m) => {
+                        let holds = Symptom::holds(*compare, value, m);
+                        (show(m), holds.map_err(|why| format!("shows.symptoms: `{text}`: {why}"))?)
+                    }
+                    // Some measures need an acknowledged write; without one the run is vacuous anyway, or a
+                    // plan left it out.
+                    None if history.acks < scenario.min_acks || !plan.is_whole() => {
+                        ("not measured".to_string(), false)
+                    }
+                    None => {
+                        let unknown = unknown("measure", name, measures.iter().map(|m| m.name));
+                        return Err(format!("shows.symptoms: `{text}`: {unknown}"));
+                    }
+                }
+            }
+        };
+        Ok(SymptomSeen { symptom: text.clone(), value, holds })
+    };
+    shows.symptoms.iter().map(seen).collect()
+}
