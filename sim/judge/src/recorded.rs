@@ -5,21 +5,27 @@
 //!
 //! Left out: files, gzip and clocks, which are the caller's.
 
+mod counts;
 mod cycle;
 mod dialect;
 mod edn;
+mod entry;
 mod infer;
+mod json;
 mod jsonl;
 mod models;
 mod options;
 mod order;
 mod picture;
+mod print;
 mod recording;
 mod report;
 mod view;
 
+pub use counts::Counts;
 pub use dialect::{Dialect, Sniffer};
-pub use edn::value;
+pub use edn::{brief, value};
+pub use entry::{Entry, Kind};
 pub use jsonl::{Line, line};
 pub use options::{Consistency, Model, Options};
 pub use picture::{Bar, picture, round, tame};

@@ -69,7 +69,7 @@ impl<'a> Reading<'a> {
                 self.line(Some(line))
             }
             // A map counts when it is closed.
-            Some(Dialect::Edn) => match text.rfind('}') {
+            Some(Dialect::Edn | Dialect::Json) => match text.rfind('}') {
                 Some(last) => self.line(Some(text[..=last].into())),
                 None => Ok(()),
             },

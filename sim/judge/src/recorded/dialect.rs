@@ -4,6 +4,8 @@
 //!
 //! Left out: Fressian and the `.jepsen` files of newer versions, which are binary.
 
+use super::json::has_key;
+
 /// How a history is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -14,6 +16,8 @@ pub enum Dialect {
     Edn,
     /// A line for each event, among others that say nothing.
     Log,
+    /// A JSON object for each event, one after another or in an array.
+    Json,
 }
 
 /// Looks at the first lines of a file.
@@ -21,6 +25,8 @@ pub enum Dialect {
 pub struct Sniffer {
     /// Whether a line was seen with which neither EDN nor JSON begins.
     prose: bool,
+    /// Whether a JSON object has begun whose keys so far fit both an event and a whole history.
+    in_object: bool,
 }
 
 impl Sniffer {
@@ -33,7 +39,10 @@ impl Sniffer {
             None => rest,
         };
         let inside = rest.strip_prefix('{').unwrap_or(rest).trim_start();
-        if inside.starts_with('"') && (!self.prose || line.contains("\"ops\"")) {
+        if self.in_object || inside.starts_with('"') && !self.prose {
+            return self.json(line);
+        }
+        if inside.starts_with('"') && line.contains("\"ops\"") {
             return Some(Dialect::Jsonl);
         }
         if logged(line).is_some() {
@@ -44,6 +53,18 @@ impl Sniffer {
         }
         self.prose |= !inside.is_empty() && !inside.starts_with(';');
         None
+    }
+
+    /// Tells JSON events from whole histories by the keys of the first object.
+    fn json(&mut self, line: &str) -> Option<Dialect> {
+        if has_key(line, &["ops", "model"]) {
+            return Some(Dialect::Jsonl);
+        }
+        if has_key(line, &["type", "f", "process"]) {
+            return Some(Dialect::Json);
+        }
+        self.in_object |= line.starts_with('"') || line.ends_with(',');
+        (!self.in_object).then_some(Dialect::Jsonl)
     }
 }
 

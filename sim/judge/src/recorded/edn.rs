@@ -234,8 +234,9 @@ pub(crate) fn spelled(form: &Datum) -> String {
     }
 }
 
-/// A form for a sentence; of a long list its end, where lists differ.
-pub(crate) fn brief(form: &Datum) -> String {
+/// A value as reports show it: at most 48 characters of EDN, with control characters escaped. A long list is
+/// shortened to its last items.
+pub fn brief(form: &Datum) -> String {
     let all = items(form);
     let text = match all.len().checked_sub(6) {
         Some(hidden @ 2..) => {

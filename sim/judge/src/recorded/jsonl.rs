@@ -100,6 +100,8 @@ fn recording(line: &Map<String, Value>) -> Result<Recording, String> {
             ret: op.ret,
             status: op.status,
             last: false,
+            index: None,
+            after: None,
         });
     }
     calls.sort_by_key(|call| call.call);

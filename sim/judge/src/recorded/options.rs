@@ -71,6 +71,8 @@ pub enum Consistency {
     ReadCommitted,
     /// In the end nothing is lost, and nothing made up.
     Eventual,
+    /// The `ok` reads marked `:final?` reflect every acknowledged write. Other reads are not judged.
+    Durable,
 }
 
 impl Consistency {
@@ -82,6 +84,7 @@ impl Consistency {
         ("snapshot-isolation", Consistency::SnapshotIsolation),
         ("read-committed", Consistency::ReadCommitted),
         ("eventual", Consistency::Eventual),
+        ("durable", Consistency::Durable),
     ];
 
     /// Its name.

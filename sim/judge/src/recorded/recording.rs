@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::dialect::{Dialect, logged};
-use super::edn::{Parser, brief, items, pair, spelled, word};
+use super::edn::{Parser, brief, items};
+use super::entry::{Entry, Fields, Kind, name_micro_operations};
+use super::json::Splitter;
 use super::picture::tame;
 use crate::datum::Datum;
 use crate::history::Status;
@@ -19,9 +21,6 @@ use crate::history::Status;
 const EVENTS: usize = 4_000_000;
 /// The most bytes of text.
 const BYTES: u64 = 1 << 30;
-
-/// Operations that say nothing without a value; with it misspelt, any history would pass.
-const CARRY: [&str; 8] = ["write", "put", "cas", "add", "append", "enqueue", "send", "txn"];
 
 /// An operation, whatever it means.
 #[derive(Clone, Debug)]
@@ -40,23 +39,17 @@ pub(crate) struct Call {
     pub status: Status,
     /// Whether it is marked `:final?`.
     pub last: bool,
-}
-
-/// A call or a return.
-struct Event<'a> {
-    process: Option<String>,
-    kind: &'a str,
-    f: &'a str,
-    key: Option<Datum>,
-    value: Datum,
-    index: Option<i64>,
-    last: bool,
+    /// The `:index` of its invocation.
+    pub index: Option<i64>,
+    /// The `:index` of the operation that precedes it in program order.
+    pub after: Option<i64>,
 }
 
 /// The operations of a history, as far as it has been read.
 pub struct Recording {
     pub(crate) dialect: Dialect,
     parser: Parser,
+    splitter: Splitter,
     /// By their calls.
     pub(crate) calls: Vec<Call>,
     /// For each event its operation, and its line.
@@ -71,11 +64,12 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// An empty one, for lines of EDN or of a log.
+    /// An empty one, for lines of EDN, of JSON events or of a log, or for `push`.
     pub fn new(dialect: Dialect) -> Recording {
         Recording {
             dialect,
             parser: Parser::default(),
+            splitter: Splitter::default(),
             calls: Vec::new(),
             events: Vec::new(),
             inits: BTreeMap::new(),
@@ -96,6 +90,9 @@ impl Recording {
         if self.bytes > BYTES {
             return Err(format!("more than {} GB of text", BYTES >> 30));
         }
+        if self.dialect == Dialect::Json {
+            return self.splitter.line(line)?.into_iter().try_for_each(|map| self.map(map));
+        }
         if self.dialect != Dialect::Log {
             return self.parser.line(line)?.into_iter().try_for_each(|map| self.map(map));
         }
@@ -106,8 +103,22 @@ impl Recording {
             "invoke" | "ok" => self.parser.first(told.rest)?.0,
             _ => Datum::Absent,
         };
-        let (process, kind, f) = (Some(told.process.to_string()), told.kind, told.f);
-        self.event(Event { process, kind, f, key: None, value, index: None, last: false })
+        let process = Some(told.process.to_string());
+        self.event(Entry { process, value, ..Entry::new(Kind::named(told.kind)?, told.f) })
+    }
+
+    /// Takes the next event, as `line` would take its `Entry::edn`. It counts as one line.
+    ///
+    /// # Errors
+    /// One sentence if an invocation lacks its value, or a completion matches no open invocation. The
+    /// events before it can still be judged.
+    pub fn push(&mut self, mut entry: Entry) -> Result<(), String> {
+        self.lines += 1;
+        if entry.process.as_deref() == Some("nemesis") {
+            return Ok(());
+        }
+        name_micro_operations(&entry.f, &mut entry.value);
+        self.event(entry)
     }
 
     /// How many events it has.
@@ -117,61 +128,37 @@ impl Recording {
 
     /// Whether the lines so far end where a file may.
     pub fn whole(&self) -> bool {
-        self.dialect == Dialect::Log || self.parser.whole()
+        self.dialect == Dialect::Log || self.parser.whole() && self.splitter.whole()
     }
 
     /// Whether its operations stand in a list, and that has ended.
     pub fn closed(&self) -> bool {
-        self.parser.closed
+        self.parser.closed || self.splitter.closed
     }
 
-    fn map(&mut self, mut map: Datum) -> Result<(), String> {
-        let mut take = |name: &str| {
-            let Datum::List(fields) = &mut map else { return None };
-            let named = |field: &Datum| pair(field).is_some_and(|(key, _)| word(key) == Some(name));
-            let at = fields.iter().position(named)?;
-            let Datum::List(mut field) = fields.swap_remove(at) else { return None };
-            field.pop().filter(|value| *value != Datum::Absent)
-        };
-        let (process, kind, f) = (take("process"), take("type"), take("f"));
-        if process.as_ref().and_then(word) == Some("nemesis") {
-            return Ok(());
-        }
-        let (f, value) = (f.as_ref().and_then(word).unwrap_or("txn"), take("value"));
-        let invokes = kind.as_ref().and_then(word) == Some("invoke");
-        if invokes && value.is_none() && CARRY.contains(&f) {
-            return Err(format!("a `{f}` without `:value`"));
-        }
-        let event = Event {
-            process: process.as_ref().map(spelled),
-            kind: kind.as_ref().and_then(word).ok_or("an operation without `:type`")?,
-            f,
-            key: take("key"),
-            value: value.unwrap_or(Datum::Absent),
-            index: if let Some(Datum::Int(n)) = take("index") { Some(n) } else { None },
-            last: take("final?") == Some(Datum::Bool(true)),
-        };
-        self.event(event)
+    fn map(&mut self, map: Datum) -> Result<(), String> {
+        Fields::of(map).entry()?.map_or(Ok(()), |entry| self.event(entry))
     }
 
-    fn event(&mut self, event: Event<'_>) -> Result<(), String> {
+    fn event(&mut self, event: Entry) -> Result<(), String> {
+        // A log has no field names that could be misspelt.
+        if self.dialect != Dialect::Log {
+            event.check_input()?;
+        }
         if self.events.len() == EVENTS {
             return Err(format!("more than {EVENTS} events"));
         }
         let at = self.events.len() as i64 + 1;
         let process = event.process.as_deref().unwrap_or("-").to_string();
         let status = match event.kind {
-            "invoke" => return self.invoke(event, process, at),
-            "ok" => Status::Ok,
-            "fail" => Status::Fail,
-            "info" => Status::Unknown,
-            other => {
-                return Err(format!("type `{}`; invoke, ok, fail or info", tame(other, 24)));
-            }
+            Kind::Invoke => return self.invoke(event, process, at),
+            Kind::Ok => Status::Ok,
+            Kind::Fail => Status::Fail,
+            Kind::Info => Status::Unknown,
         };
         let open = self.open.get(&event.process).filter(|n| self.calls[**n].f == event.f);
         let Some(&n) = open else {
-            let (process, f) = (tame(&process, 24), tame(event.f, 24));
+            let (process, f) = (tame(&process, 24), tame(&event.f, 24));
             return match status {
                 Status::Unknown => Ok(()),
                 _ => Err(format!("process {process} ends a `{f}` that it has not invoked")),
@@ -180,7 +167,7 @@ impl Recording {
         self.open.remove(&event.process);
         let call = &mut self.calls[n];
         (call.ret, call.status) = (Some(at), status);
-        call.last |= event.last;
+        call.last |= event.is_final;
         if status == Status::Ok {
             call.output = event.value;
         }
@@ -188,7 +175,7 @@ impl Recording {
         Ok(())
     }
 
-    fn invoke(&mut self, event: Event<'_>, process: String, at: i64) -> Result<(), String> {
+    fn invoke(&mut self, event: Entry, process: String, at: i64) -> Result<(), String> {
         let nameless = event.process.is_none();
         if nameless && self.open.contains_key(&None) {
             return Err("operations overlap, and no `:process` tells them apart".to_string());
@@ -198,14 +185,16 @@ impl Recording {
         self.calls.push(Call {
             id: event.index.map_or(Value::from(self.lines), Value::from),
             process,
-            f: event.f.to_string(),
+            f: event.f,
             key: event.key,
             input: event.value,
             output: Datum::Absent,
             call: at,
             ret: None,
             status: Status::Unknown,
-            last: event.last,
+            last: event.is_final,
+            index: event.index,
+            after: event.after,
         });
         Ok(())
     }

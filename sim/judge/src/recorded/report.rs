@@ -8,6 +8,7 @@
 
 use serde_json::Value;
 
+use super::counts::{self, Counts};
 use super::edn::brief;
 use super::options::{Model, Options};
 use super::picture::{Bar, tame};
@@ -40,6 +41,8 @@ pub struct Report {
     pub events: usize,
     /// For a violated one, where and why.
     pub violation: Option<Violation>,
+    /// How many writes and reads were checked.
+    pub counts: Counts,
 }
 
 /// Where a history is first impossible.
@@ -118,6 +121,7 @@ impl Case<'_> {
         outcome.findings.retain(|finding| ended || finding.lasts);
         let mut notes = vec![format!("{}: {note}", self.model.word())];
         notes.extend(outcome.remarks.iter().map(|(what, count)| format!("{what}: {count}")));
+        let counts = counts::count(self, &outcome)?;
         let violation = self.violation(outcome.findings)?;
         let ruling = match (&violation, outcome.unknown || outcome.spent) {
             (Some(_), _) => Ruling::Violated,
@@ -126,7 +130,7 @@ impl Case<'_> {
         };
         let verdict =
             if ruling == Ruling::Linearizable && !linear { "valid" } else { ruling.word() };
-        Ok(Report { model: self.model, ruling, verdict, notes, events, violation })
+        Ok(Report { model: self.model, ruling, verdict, notes, events, violation, counts })
     }
 
     /// The first event with which something is wrong for good, and what.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::edn::{brief, pair};
-use super::options::{Model, Options};
+use super::options::{Consistency, Model, Options};
 use super::picture::tame;
 use super::recording::{Call, Recording};
 use crate::datum::Datum;
@@ -106,6 +106,14 @@ pub(crate) struct Finding {
     pub lines: Vec<String>,
 }
 
+/// What the final reads show of an acknowledged write. Of several keys or reads, the greatest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fate {
+    ReadBack,
+    Unread,
+    Lost,
+}
+
 /// What a model says.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
@@ -116,6 +124,10 @@ pub(crate) struct Outcome {
     pub unknown: bool,
     /// What was seen and not held against the history, and how often.
     pub remarks: BTreeMap<&'static str, usize>,
+    /// How many `ok` reads the model did not judge.
+    pub skipped_reads: u64,
+    /// For a durability check, the fate of each acknowledged write, by its position among the calls.
+    pub fates: BTreeMap<usize, Fate>,
 }
 
 impl Outcome {
@@ -147,6 +159,11 @@ pub(crate) struct Case<'a> {
 }
 
 impl<'a> Case<'a> {
+    /// Whether only durability is checked.
+    pub(crate) fn durable(&self) -> bool {
+        self.options.consistency == Some(Consistency::Durable)
+    }
+
     /// The first value of a key.
     pub(crate) fn init(&self, key: Option<&Datum>) -> &Datum {
         key.and_then(|key| self.recording.inits.get(key)).unwrap_or(&self.init)

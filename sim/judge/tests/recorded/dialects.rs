@@ -57,8 +57,12 @@ fn all_dialects_tell_the_same() {
 
 #[test]
 fn jsonl_is_told_from_the_others() {
-    for text in ["{\"id\": 1}", "oops\n{\"id\": 1, \"ops\": []}", "{\n  \"id\": 1", "[{\"id\": 1}]"]
-    {
+    for text in [
+        "{\"id\": 1}",
+        "oops\n{\"id\": 1, \"ops\": []}",
+        "{\n  \"id\": 1,\n  \"ops\": [",
+        "[{\"id\": 1}]",
+    ] {
         let mut sniffer = Sniffer::default();
         assert_eq!(
             text.lines().find_map(|line| sniffer.line(line)),

@@ -3,6 +3,7 @@
 //! form that is spelled out as a log or as EDN.
 
 mod dialects;
+mod entries;
 mod models;
 mod orders;
 mod random;

@@ -157,5 +157,8 @@ fn a_dequeue_without_an_answer_explains_one_value_that_is_gone() {
 #[test]
 fn a_write_whose_value_is_misspelt_is_refused() {
     let why = crate::read("{:process 0, :type :invoke, :f :write, :val 1}\n").err();
-    assert_eq!(why.as_deref(), Some("a `write` without `:value`"));
+    assert_eq!(
+        why.as_deref(),
+        Some("a `write` without `:value`; its invocation needs one that is not nil")
+    );
 }

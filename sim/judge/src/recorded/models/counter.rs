@@ -64,7 +64,9 @@ pub(super) fn check(
     if eventual {
         let marked = views.iter().any(|view| view.op.last);
         let last_add = adds.iter().map(|(view, _)| view.ret.unwrap_or(view.op.call)).max();
+        let all = reads.len();
         keep_final(&mut reads, marked, last_add);
+        outcome.skipped_reads += (all - reads.len()) as u64;
     }
     let linear = case.options.consistency == Some(Consistency::Linearizable);
     let [(asked_up, done_up), (asked_down, done_down)] = [1, -1].map(|sign| {

@@ -1,0 +1,247 @@
+//! One event of a Jepsen history: an invocation or a completion. It is parsed from one line of JSON or EDN,
+//! and printed as one line of EDN. Both syntaxes go through the same field extraction, so an event means the
+//! same in either.
+
+use super::edn::{Parser, brief, items, pair, spelled, word};
+use super::picture::tame;
+use super::{json, print};
+use crate::datum::Datum;
+
+/// Operations whose invocation needs a value. If a misspelt `value` were accepted, any history would pass.
+const NEEDS_INPUT: [&str; 8] = ["write", "put", "cas", "add", "append", "enqueue", "send", "txn"];
+/// Operations whose `ok` completion needs a `value` field.
+const NEEDS_OUTPUT: [&str; 8] = ["read", "get", "dequeue", "poll", "drain", "txn", "range", "scan"];
+
+/// The `:type` of an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// The operation starts.
+    Invoke,
+    /// The operation took effect.
+    Ok,
+    /// The operation did not take effect, and never will.
+    Fail,
+    /// The operation may take effect at any later time, or never.
+    Info,
+}
+
+impl Kind {
+    /// The name in a history, without a colon.
+    pub fn word(self) -> &'static str {
+        match self {
+            Kind::Invoke => "invoke",
+            Kind::Ok => "ok",
+            Kind::Fail => "fail",
+            Kind::Info => "info",
+        }
+    }
+
+    pub(crate) fn named(name: &str) -> Result<Kind, String> {
+        let all = [Kind::Invoke, Kind::Ok, Kind::Fail, Kind::Info];
+        let kind = all.into_iter().find(|kind| kind.word() == name);
+        kind.ok_or_else(|| {
+            format!("unknown type `{}`; expected invoke, ok, fail or info", tame(name, 24))
+        })
+    }
+}
+
+/// One event of a Jepsen history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Entry {
+    /// `:type`.
+    pub kind: Kind,
+    /// `:process`, which pairs a completion with its invocation.
+    pub process: Option<String>,
+    /// `:f`, the name of the operation, without a colon.
+    pub f: String,
+    /// `:key`, which tells independent objects apart.
+    pub key: Option<Datum>,
+    /// `:value`: the argument of an invocation, or the result of a completion.
+    pub value: Datum,
+    /// `:index`. Reports name an operation by the index of its invocation.
+    pub index: Option<i64>,
+    /// `:time`, in nanoseconds. It is printed, and never used for ordering.
+    pub time_ns: Option<u64>,
+    /// `:final?`: the operation belongs to the read-back at the end of a test.
+    pub is_final: bool,
+    /// `:after`, on an invocation: the operation takes effect after the one invoked with this `:index`.
+    pub after: Option<i64>,
+}
+
+impl Entry {
+    /// An event with no process, key or value.
+    pub fn new(kind: Kind, f: &str) -> Entry {
+        Entry {
+            kind,
+            process: None,
+            f: f.to_string(),
+            key: None,
+            value: Datum::Absent,
+            index: None,
+            time_ns: None,
+            is_final: false,
+            after: None,
+        }
+    }
+
+    /// Parses a line that holds one JSON object or one EDN map, which may be tagged. Returns `None` for an
+    /// event of the nemesis. Unknown fields are ignored.
+    ///
+    /// # Errors
+    /// One sentence that says what is wrong with the line and what was expected.
+    pub fn parse(line: &str) -> Result<Option<Entry>, String> {
+        let fields = Fields::of(one_map(line.trim())?);
+        let has_f = fields.has("f");
+        let has_value = fields.has("value");
+        let Some(entry) = fields.entry()? else { return Ok(None) };
+        if !has_f {
+            return Err("an operation without `f`; expected its name, such as `read`".to_string());
+        }
+        entry.check_input()?;
+        if entry.kind == Kind::Ok && !has_value && NEEDS_OUTPUT.contains(&entry.f.as_str()) {
+            return Err(format!(
+                "a `{}` completed `ok` without `value`; expected its result, or null if it found nothing",
+                entry.f
+            ));
+        }
+        Ok(Some(entry))
+    }
+
+    /// The event as one line of EDN, without a newline.
+    pub fn edn(&self) -> String {
+        let mut fields = Vec::new();
+        fields.extend(self.index.map(|index| format!(":index {index}")));
+        fields.extend(self.time_ns.map(|time| format!(":time {time}")));
+        fields.push(format!(":type :{}", self.kind.word()));
+        fields.extend(self.process.iter().map(|name| format!(":process {}", print::process(name))));
+        fields.push(format!(":f {}", print::keyword(&self.f)));
+        fields.extend(self.key.iter().map(|key| format!(":key {}", print::value(key))));
+        let mut value = self.value.clone();
+        name_micro_operations(&self.f, &mut value);
+        fields.push(format!(":value {}", print::value(&value)));
+        fields.extend(self.is_final.then(|| ":final? true".to_string()));
+        fields.extend(self.after.map(|after| format!(":after {after}")));
+        format!("{{{}}}", fields.join(", "))
+    }
+
+    /// Refuses an invocation that lacks its argument.
+    pub(crate) fn check_input(&self) -> Result<(), String> {
+        let needed = self.kind == Kind::Invoke && NEEDS_INPUT.contains(&self.f.as_str());
+        if needed && self.value == Datum::Absent {
+            let f = &self.f;
+            return Err(format!(
+                "a `{f}` without `:value`; its invocation needs one that is not nil"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// The only map in a line of JSON or EDN.
+fn one_map(line: &str) -> Result<Datum, String> {
+    const EXPECTED: &str = "expected one JSON object or one EDN map";
+    if line.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"')) {
+        return json::parse(line).map_err(|why| format!("{why}; {EXPECTED}"));
+    }
+    let mut parser = Parser::default();
+    let maps = parser.line(line).map_err(|why| format!("not JSON or EDN: {why}; {EXPECTED}"))?;
+    match <[Datum; 1]>::try_from(maps) {
+        Ok([map]) if parser.whole() && line.starts_with(['{', '#']) => Ok(map),
+        _ => Err(format!("`{}` is not an operation; {EXPECTED}", tame(line, 48))),
+    }
+}
+
+/// The `[name value]` pairs of an event's map.
+pub(crate) struct Fields(Vec<Datum>);
+
+impl Fields {
+    pub(crate) fn of(map: Datum) -> Fields {
+        Fields(if let Datum::List(fields) = map { fields } else { Vec::new() })
+    }
+
+    fn position(&self, wanted: &str) -> Option<usize> {
+        self.0.iter().position(|field| pair(field).and_then(|(key, _)| name(key)) == Some(wanted))
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.position(name).is_some()
+    }
+
+    /// Removes a field, and returns its value unless that is nil.
+    fn take(&mut self, name: &str) -> Option<Datum> {
+        let at = self.position(name)?;
+        let Datum::List(mut field) = self.0.swap_remove(at) else { return None };
+        field.pop().filter(|value| *value != Datum::Absent)
+    }
+
+    /// The event, or `None` for the nemesis. A missing `f` means `txn`, as in Elle's histories.
+    pub(crate) fn entry(mut self) -> Result<Option<Entry>, String> {
+        let process = self.take("process");
+        if process.as_ref().and_then(name) == Some("nemesis") {
+            return Ok(None);
+        }
+        let kind = self.take("type");
+        let kind = kind.ok_or("an operation without `:type`; expected invoke, ok, fail or info")?;
+        let kind = name(&kind).map_or_else(|| Kind::named(&spelled(&kind)), Kind::named)?;
+        let f = if self.has("f") {
+            let f = self.take("f").unwrap_or(Datum::Absent);
+            let wrong = || format!("`f` is {}; expected a name, such as `read`", brief(&f));
+            name(&f).ok_or_else(wrong)?.to_string()
+        } else {
+            "txn".to_string()
+        };
+        let mut entry = Entry::new(kind, &f);
+        entry.process = process.map(|process| match process {
+            Datum::Text(name) => name,
+            other => spelled(&other),
+        });
+        entry.key = self.take("key");
+        entry.value = self.take("value").unwrap_or(Datum::Absent);
+        name_micro_operations(&f, &mut entry.value);
+        entry.index = self.take("index").as_ref().and_then(integer);
+        entry.time_ns = self.take("time").and_then(|time| spelled(&time).parse().ok());
+        let is_final = self.take("final?").or_else(|| self.take("final"));
+        entry.is_final = is_final == Some(Datum::Bool(true));
+        entry.after = self.take("after").as_ref().and_then(integer);
+        Ok(Some(entry))
+    }
+}
+
+fn integer(value: &Datum) -> Option<i64> {
+    if let Datum::Int(n) = value { Some(*n) } else { None }
+}
+
+/// A keyword, symbol or string, without a leading colon.
+fn name(value: &Datum) -> Option<&str> {
+    word(value).map(|word| word.trim_start_matches(':'))
+}
+
+/// Turns the names of micro-operations into keywords: JSON can only spell them as strings.
+pub(crate) fn name_micro_operations(f: &str, value: &mut Datum) {
+    let is_step = |step: &Datum| match (f, items(step)) {
+        ("txn" | "send" | "poll", [first, ..]) => name(first).is_some_and(|first| {
+            matches!(first, "r" | "w" | "read" | "write" | "append" | "send" | "poll")
+        }),
+        ("read" | "write", [first, _, _]) => {
+            name(first).is_some_and(|first| matches!(first, "r" | "w" | "read" | "write"))
+        }
+        _ => false,
+    };
+    let Datum::List(outer) = value else { return };
+    let steps = match outer.as_mut_slice() {
+        // The `[key steps]` of an independent object.
+        [key, Datum::List(steps)] if !matches!(key, Datum::List(_)) => steps.as_mut_slice(),
+        steps => steps,
+    };
+    if !steps.iter().all(is_step) {
+        return;
+    }
+    for step in steps {
+        if let Datum::List(parts) = step
+            && let Datum::Text(text) = &parts[0]
+        {
+            parts[0] = Datum::Other(format!(":{}", text.trim_start_matches(':')));
+        }
+    }
+}
