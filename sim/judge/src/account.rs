@@ -5,8 +5,10 @@
 
 use crate::datum::Datum;
 use crate::history::{Action, Op, Part, Status, prefix};
-use crate::judgement::{Failure, Ruling, decide, explain};
+use crate::judgement::Failure;
 use crate::plan::in_lists;
+use crate::program_order::ProgramOrder;
+use crate::ways::{Found, search};
 
 /// Answers that are tried.
 const TRIED: usize = 64;
@@ -43,11 +45,11 @@ pub fn account<'a>(part: &'a Part, failure: &Failure) -> Account<'a> {
     beside.truncate(BESIDE);
     let mut around: Vec<&Op> = before.into_iter().chain(beside).chain([failing]).collect();
     around.sort_by_key(|op| op.call);
-    Account { around, more, possible: possible(part, failure) }
+    Account { around, more, possible: possible(part, &ProgramOrder::new(), failure) }
 }
 
 /// What the failing operation could have answered.
-fn possible(part: &Part, failure: &Failure) -> Vec<String> {
+pub(crate) fn possible(part: &Part, order: &ProgramOrder, failure: &Failure) -> Vec<String> {
     let cut = prefix(part, failure.at);
     let failing = &part.ops[failure.op];
     let Some(at) = cut.ops.iter().position(|op| op.id == failing.id && op.call == failing.call)
@@ -59,11 +61,12 @@ fn possible(part: &Part, failure: &Failure) -> Vec<String> {
         part.ops[at].action = action;
         part
     };
-    let fits =
-        |action: &Action| decide(&with(action.clone()), &mut EACH.clone()) == Ruling::Linearizable;
+    let fits = |action: &Action| {
+        matches!(search(&with(action.clone()), order, &mut EACH.clone()), Found::Order(_))
+    };
     let actions: Vec<Action> = match &failing.action {
         Action::Read(_) => {
-            let values = values(&cut, &with(Action::Read(None)));
+            let values = values(&cut, &with(Action::Read(None)), order);
             values.into_iter().map(|value| Action::Read(Some(value))).collect()
         }
         Action::Append(item, _) => {
@@ -79,9 +82,9 @@ fn possible(part: &Part, failure: &Failure) -> Vec<String> {
 
 /// The values that a read may be tried with: what it is before and after one order of all others, and
 /// what was written, found or left by others.
-fn values(cut: &Part, free: &Part) -> Vec<Datum> {
+fn values(cut: &Part, free: &Part, program: &ProgramOrder) -> Vec<Datum> {
     let mut values = vec![cut.init.clone()];
-    if let Some(order) = explain(free, &mut EACH.clone()) {
+    if let Found::Order(order) = search(free, program, &mut EACH.clone()) {
         let lists = in_lists(cut);
         let last = order.iter().fold(cut.init.clone(), |value, i| after(&value, cut, *i, lists));
         values.push(last);

@@ -10,6 +10,7 @@
 use serde_json::Value;
 
 use crate::history::{Part, Status, prefix};
+use crate::program_order::ProgramOrder;
 use crate::ways::{Found, search};
 
 /// What is said of a history.
@@ -56,7 +57,7 @@ pub struct Decision {
 
 /// Whether one part is linearizable, within a budget that it draws on.
 pub fn decide(part: &Part, budget: &mut u64) -> Ruling {
-    match search(part, budget) {
+    match search(part, &ProgramOrder::new(), budget) {
         Found::Order(_) => Ruling::Linearizable,
         Found::None { .. } => Ruling::Violated,
         Found::Budget => Ruling::Unknown,
@@ -65,7 +66,7 @@ pub fn decide(part: &Part, budget: &mut u64) -> Ruling {
 
 /// An order of operations, by index, that explains every answer of a part, if one is found.
 pub fn explain(part: &Part, budget: &mut u64) -> Option<Vec<usize>> {
-    match search(part, budget) {
+    match search(part, &ProgramOrder::new(), budget) {
         Found::Order(order) => Some(order),
         _ => None,
     }
@@ -80,7 +81,7 @@ pub fn decide_all(parts: &[Part], budget: u64) -> Decision {
     let mut verdict = Ruling::Linearizable;
     let mut failure: Option<Failure> = None;
     for i in order {
-        match search(&parts[i], &mut left) {
+        match search(&parts[i], &ProgramOrder::new(), &mut left) {
             Found::Order(_) => {}
             Found::Budget => {
                 left = 0;
@@ -90,7 +91,7 @@ pub fn decide_all(parts: &[Part], budget: u64) -> Decision {
             }
             Found::None { reached } => {
                 verdict = Ruling::Violated;
-                let (op, at) = first_failure(&parts[i], reached, &mut spare);
+                let (op, at) = first_failure(&parts[i], &ProgramOrder::new(), reached, &mut spare);
                 if failure.as_ref().is_none_or(|known| at < known.at) {
                     failure = Some(Failure { part: i, op, at });
                 }
@@ -101,12 +102,18 @@ pub fn decide_all(parts: &[Part], budget: u64) -> Decision {
 }
 
 /// The operation whose return makes a violated part impossible, and the position of that return.
-fn first_failure(part: &Part, reached: i64, budget: &mut u64) -> (usize, i64) {
+pub(crate) fn first_failure(
+    part: &Part,
+    order: &ProgramOrder,
+    reached: i64,
+    budget: &mut u64,
+) -> (usize, i64) {
     let ends = part.ops.iter().enumerate().filter_map(|(i, op)| Some((op.end()?, i)));
     let mut ends: Vec<(i64, usize)> = ends.collect();
     ends.sort_unstable();
-    let fails =
-        |at: i64, budget: &mut u64| matches!(search(&prefix(part, at), budget), Found::None { .. });
+    let fails = |at: i64, budget: &mut u64| {
+        matches!(search(&prefix(part, at), order, budget), Found::None { .. })
+    };
     // Prefixes before `low` can be explained; the one that ends with `high` cannot.
     let mut low = ends.partition_point(|(at, _)| *at < reached);
     let mut high = ends.len() - 1;

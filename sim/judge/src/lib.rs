@@ -14,6 +14,7 @@ mod judgement;
 pub mod kafka;
 mod line;
 mod plan;
+mod program_order;
 pub mod recorded;
 mod search;
 mod tried;

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use crate::datum::{Datum, Shape, State, mix};
 use crate::history::{Action, Op, Part, Status};
+use crate::program_order::{self, ProgramOrder};
 
 /// What an operation does to a state.
 #[derive(Clone, Debug)]
@@ -30,6 +31,10 @@ pub(crate) struct Task {
     pub call: i64,
     /// `i64::MAX` if it may take effect at any later time.
     pub ret: i64,
+    /// The task that must be done before it, in program order.
+    pub after: Option<u32>,
+    /// Whether it is the `after` of another task.
+    pub precedes: bool,
     /// Its index among the operations of the part.
     pub source: usize,
     /// Its share in the hash of a set of operations.
@@ -106,7 +111,7 @@ pub(crate) struct Plan {
 const PAIRS: usize = 4_000_000;
 
 impl Plan {
-    pub(crate) fn of(part: &Part) -> Plan {
+    pub(crate) fn of(part: &Part, order: &ProgramOrder) -> Plan {
         let grows = part.ops.iter().any(appends);
         let mut plan = Plan {
             tasks: Vec::new(),
@@ -128,6 +133,7 @@ impl Plan {
         }
         plan.number();
         plan.drop_unwanted();
+        program_order::link(&mut plan.tasks, order);
         if grows {
             plan.trace(part);
         }
@@ -137,7 +143,7 @@ impl Plan {
     /// A plan of the same part in which no answer depends on a value being different from another:
     /// compare-and-sets that did not match are gone, and those without an answer need not be done. It asks
     /// for less, so what it cannot explain nobody can.
-    pub(crate) fn relaxed(part: &Part) -> Plan {
+    pub(crate) fn relaxed(part: &Part, order: &ProgramOrder) -> Plan {
         let mut part = part.clone();
         for op in &mut part.ops {
             match (&op.action, op.end()) {
@@ -146,7 +152,7 @@ impl Plan {
                 _ => {}
             }
         }
-        Plan::of(&part)
+        Plan::of(&part, order)
     }
 
     /// Whether some answer cannot be explained whatever the order: nobody makes that value in time, or
@@ -220,8 +226,18 @@ impl Plan {
             return;
         }
         let mut wanted = vec![false; self.classes];
-        for class in self.tasks.iter().filter_map(|t| t.wants) {
-            wanted[class as usize] = true;
+        // An optional compare-and-set wants its old value only if its new value is wanted.
+        let optional = self.tasks.iter().filter(|t| !t.required);
+        let mut sources: Vec<(u32, u32)> = optional.filter_map(|t| t.makes.zip(t.wants)).collect();
+        sources.sort_unstable();
+        let required = self.tasks.iter().filter(|t| t.required);
+        let mut pending: Vec<u32> = required.filter_map(|t| t.wants).collect();
+        while let Some(class) = pending.pop() {
+            if !std::mem::replace(&mut wanted[class as usize], true) {
+                let from = &sources[sources.partition_point(|(new, _)| *new < class)..];
+                pending
+                    .extend(from.iter().take_while(|(new, _)| *new == class).map(|(_, old)| old));
+            }
         }
         let unwanted = |t: &Task| matches!(t.makes, Some(class) if !wanted[class as usize]);
         self.tasks.retain(|t| t.required || !unwanted(t));
@@ -383,6 +399,8 @@ fn task(source: usize, op: &Op) -> Option<Task> {
         required,
         call: op.call,
         ret: op.end().unwrap_or(i64::MAX),
+        after: None,
+        precedes: false,
         source,
         bits: 0,
         effect: 0,

@@ -17,6 +17,7 @@ mod models;
 mod options;
 mod order;
 mod picture;
+mod precedence;
 mod print;
 mod recording;
 mod report;

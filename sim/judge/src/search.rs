@@ -17,6 +17,7 @@
 //! Testing Shared Memories (1997).
 
 mod growth;
+mod waiting;
 
 use crate::datum::{Shape, State, mix};
 use crate::plan::{Kind, Plan};
@@ -58,6 +59,8 @@ pub(crate) struct Search<'a> {
     entries: Vec<(u32, bool)>,
     call: Vec<u32>,
     ret: Vec<u32>,
+    /// Per task: the call entries that join the list once it is done. Empty without program order.
+    waiting: Vec<Vec<u32>>,
     done: Vec<bool>,
     trail: Vec<u32>,
     bits: u128,
@@ -119,6 +122,7 @@ impl<'a> Search<'a> {
             entries,
             call,
             ret,
+            waiting: Vec::new(),
             done: vec![false; n],
             trail: Vec::with_capacity(n),
             bits: 0,
@@ -143,6 +147,7 @@ impl<'a> Search<'a> {
             reached: i64::MIN,
         };
         (0..n).for_each(|task| search.count(task, 1));
+        search.hide_waiting();
         search
     }
 
@@ -186,6 +191,7 @@ impl<'a> Search<'a> {
     /// The task comes next.
     fn lift(&mut self, task: u32) {
         let i = task as usize;
+        self.release_waiting(i);
         self.unlink(self.call[i]);
         if self.ret[i] != HEAD {
             self.unlink(self.ret[i]);
@@ -205,6 +211,7 @@ impl<'a> Search<'a> {
                 self.relink(self.ret[i]);
             }
             self.relink(self.call[i]);
+            self.recall_waiting(i);
             self.done[i] = false;
             self.bits ^= self.plan.tasks[i].bits;
             self.count(i, 1);
@@ -379,7 +386,7 @@ impl<'a> Search<'a> {
                 };
                 self.cost += 1;
                 // A lifted entry still knows who came after it.
-                if fits {
+                if fits && self.is_ready(task) {
                     self.lift(task);
                 }
                 entry = self.next[entry as usize];
@@ -403,10 +410,15 @@ impl<'a> Search<'a> {
             }
             self.cost += 1;
             entry = self.next[entry as usize];
-            if !self.may_come(task, state, class) {
+            if !self.is_ready(task) || !self.may_come(task, state, class) {
                 continue;
             }
             let t = &self.plan.tasks[task as usize];
+            // A task with successors is not interchangeable with another of the same effect.
+            if t.precedes {
+                self.candidates.push(task);
+                continue;
+            }
             // Where nobody looks any more, appends without an answer are all alike.
             let first = self.looks == 0 && !t.required;
             if first && matches!(t.kind, Kind::Append { .. }) && std::mem::replace(&mut spare, true)

@@ -8,6 +8,7 @@
 
 use crate::history::Part;
 use crate::plan::Plan;
+use crate::program_order::ProgramOrder;
 use crate::search::Search;
 
 /// What the search came to.
@@ -36,8 +37,8 @@ pub(crate) enum Way {
 const SHARE: u64 = 4;
 
 /// Searches an order. Takes what it costs out of `budget`.
-pub(crate) fn search(part: &Part, budget: &mut u64) -> Found {
-    let plan = Plan::of(part);
+pub(crate) fn search(part: &Part, order: &ProgramOrder, budget: &mut u64) -> Found {
+    let plan = Plan::of(part, order);
     if let Some(reached) = plan.hopeless() {
         return Found::None { reached };
     }
@@ -51,7 +52,7 @@ pub(crate) fn search(part: &Part, budget: &mut u64) -> Found {
         return run(&plan, Way::Steady, budget);
     }
     let each = *budget / SHARE;
-    let relaxed = Plan::relaxed(part);
+    let relaxed = Plan::relaxed(part, order);
     let impossible = match relaxed.hopeless() {
         Some(_) => true,
         None => matches!(within(each, &relaxed, Way::Steady, budget), Found::None { .. }),

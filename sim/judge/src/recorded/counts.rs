@@ -3,6 +3,7 @@
 //! transaction that writes several keys is one write.
 
 use super::edn::{items, word};
+use super::options::Model;
 use super::view::{Case, Fate, Outcome, View};
 use crate::datum::Datum;
 use crate::history::Status;
@@ -42,7 +43,7 @@ fn names<'a>(view: &View<'a>) -> Vec<&'a str> {
 }
 
 /// Whether the operation changes state if it takes effect.
-pub(crate) fn writes(view: &View<'_>) -> bool {
+fn writes(view: &View<'_>) -> bool {
     names(view).into_iter().any(|name| match name {
         "cas" => view.output != Some(&Datum::Bool(false)),
         "w" | "write" | "put" | "delete" | "add" | "broadcast" | "append" => true,
@@ -62,6 +63,9 @@ pub(crate) fn reads(case: &Case<'_>, view: &View<'_>) -> bool {
 /// Counts the operations of a whole history.
 pub(crate) fn count(case: &Case<'_>, outcome: &Outcome) -> Result<Counts, String> {
     let mut counts = Counts::default();
+    if case.durable() && case.model == Model::Mutex {
+        return Ok(counts);
+    }
     for (n, call) in case.recording.calls.iter().enumerate() {
         if call.status != Status::Ok {
             continue;

@@ -38,8 +38,51 @@ pub(crate) fn bare(value: &Datum, tupled: bool) -> &Datum {
     pair(value).filter(|_| tupled).map_or(value, |(_, value)| value)
 }
 
-/// The model of some operations.
-pub(crate) fn model(calls: &[Call], tupled: bool) -> Result<Model, String> {
+/// The model of some operations. A workload that no model covers completely is refused.
+pub(crate) fn model(calls: &[Call], tupled: bool, has_init: bool) -> Result<Model, String> {
+    let model = closest(calls, tupled)?;
+    let has_steps = |call: &Call| steps(bare(&call.input, tupled)).next().is_some();
+    let transactional =
+        matches!(model, Model::MultiRegister | Model::ListAppend | Model::RwRegister);
+    let known =
+        |call: &&Call| names(model).contains(&call.f.as_str()) || transactional && has_steps(call);
+    if let Some(call) = calls.iter().find(|call| !known(call)) {
+        return Err(call.wrong(&format!(
+            "no model for this workload; the closest is {}, where there are {}; `judge --help` lists all",
+            model.word(),
+            names(model).join(", ")
+        )));
+    }
+    let collection = |call: &&Call| matches!(bare(&call.output, tupled), Datum::List(_));
+    let only_reads = model == Model::Register && calls.iter().all(|call| call.f == "read");
+    match calls.iter().find(collection).filter(|_| only_reads && !has_init) {
+        Some(call) => Err(call.wrong(
+            "no model for this workload, which only reads collections; name one with `--model`",
+        )),
+        None => Ok(model),
+    }
+}
+
+/// The names of a model's operations.
+fn names(model: Model) -> &'static [&'static str] {
+    match model {
+        Model::Register => &["read", "write"],
+        Model::CasRegister => &["read", "write", "cas"],
+        Model::MultiRegister | Model::ListAppend | Model::RwRegister => &["txn", "read", "write"],
+        Model::Set => &["add", "read", "broadcast"],
+        Model::Counter => &["add", "read"],
+        Model::Queue => &["enqueue", "dequeue", "drain"],
+        Model::Mutex => &["acquire", "release"],
+        Model::Log => &["append", "read"],
+        Model::Kafka => {
+            &["send", "poll", "txn", "assign", "subscribe", "crash", "debug-topic-partitions"]
+        }
+        Model::Kv => &["get", "put", "append", "delete", "cas", "read", "write", "range", "scan"],
+    }
+}
+
+/// The model that the operations' names and values suggest.
+fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
     let names: BTreeSet<&str> = calls.iter().map(|call| call.f.as_str()).collect();
     let any = |some: &[&str]| some.iter().any(|name| names.contains(name));
     let values = || calls.iter().flat_map(|call| [&call.input, &call.output]);

@@ -11,15 +11,16 @@ use super::recording::{Call, Recording};
 use super::report::Report;
 use crate::datum::Datum;
 use crate::history::Status;
-use crate::judgement::History;
+use crate::judgement::{Content, History};
 use crate::line::{id, nil_is_absent, ops, raw, readable};
 
 /// What a line holds.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "boxing a variant would break the released API")]
 pub enum Line {
     /// A history that `crate::parse` reads, still to be judged.
     History(History),
-    /// The id of another, and the verdict.
+    /// The id and the verdict of any other history, or of one in which no operation succeeded.
     Judged(Value, Report),
 }
 
@@ -29,7 +30,14 @@ pub enum Line {
 /// One sentence if it is not a history.
 pub fn line(text: &str, options: &Options) -> Result<Line, String> {
     let why = match crate::parse(text) {
-        Ok(history) => return Ok(Line::History(history)),
+        Ok(history) if any_succeeded(&history) => return Ok(Line::History(history)),
+        Ok(history) => {
+            let line: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+            let named = Model::ALL.iter().find(|(word, _)| line["model"] == *word);
+            let model = named.map_or(Model::Register, |(_, model)| *model);
+            let report = Report::nothing_succeeded(model, history.events.len());
+            return Ok(Line::Judged(history.id, report));
+        }
         Err(why) => why,
     };
     let Ok(Value::Object(line)) = serde_json::from_str(text) else { return Err(why) };
@@ -67,6 +75,15 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
     let options =
         Options { model, init, nil_reads_any, failed_cas_compared: false, ..options.clone() };
     Ok(Line::Judged(id(&line)?, recording.judge(&options)?))
+}
+
+fn any_succeeded(history: &History) -> bool {
+    match &history.content {
+        Content::Parts(parts) => {
+            parts.iter().flat_map(|part| &part.ops).any(|op| op.end().is_some())
+        }
+        Content::Kafka(ops) => ops.iter().any(|op| op.end().is_some()),
+    }
 }
 
 /// Whether keys are strings, as this one is.

@@ -4,6 +4,7 @@
 
 mod append;
 mod counter;
+mod durable;
 mod map;
 mod partitions;
 mod queue;
@@ -27,6 +28,7 @@ pub(crate) fn check(case: &Case<'_>, last: i64) -> Result<Outcome, String> {
     for views in &objects {
         let (budget, outcome) = (&mut budget, &mut outcome);
         match case.model {
+            _ if case.durable() => durable::check(case, views, outcome),
             Model::Kv if case.ranges => map::ranges(case, views, budget, outcome),
             Model::Register | Model::CasRegister | Model::Kv | Model::Log | Model::Mutex => {
                 registers::check(case, views, budget, outcome)
@@ -45,7 +47,7 @@ pub(crate) fn check(case: &Case<'_>, last: i64) -> Result<Outcome, String> {
 
 /// Whether linearizability is checked, and a sentence on what is and what is not.
 pub(crate) fn promise(case: &Case<'_>) -> Result<(bool, String), String> {
-    use Consistency::{Eventual, Linearizable};
+    use Consistency::{Durable, Eventual, Linearizable};
     let (model, level) = (case.model, case.options.consistency);
     let begun = case.init != Datum::Absent || !case.recording.inits.is_empty();
     let empty = matches!(
@@ -56,6 +58,12 @@ pub(crate) fn promise(case: &Case<'_>) -> Result<(bool, String), String> {
         return Err(format!("{} has no first value; it begins with nothing", model.word()));
     }
     let less = match (model, level) {
+        (Model::Mutex, Some(Durable)) => {
+            "a lock has nothing to read back; not checked: mutual exclusion"
+        }
+        (_, Some(Durable)) => {
+            "the final reads reflect every acknowledged write; not checked: other reads"
+        }
         (Model::ListAppend | Model::RwRegister, level) if level != Some(Eventual) => {
             return Ok((false, txn::promise(case)));
         }

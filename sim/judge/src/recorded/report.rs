@@ -21,6 +21,8 @@ use crate::judgement::Ruling;
 
 /// What is said where there is no more to say.
 pub(crate) const NO_ORDER: &str = "before it everything can be explained, with it nothing can";
+/// The note on a history that offers nothing to check.
+const NOTHING_SUCCEEDED: &str = "no operation succeeded, so nothing was checked";
 /// Operations shown that ended before the failing one began, and that overlap it.
 const BEFORE: usize = 4;
 const BESIDE: usize = 12;
@@ -43,6 +45,21 @@ pub struct Report {
     pub violation: Option<Violation>,
     /// How many writes and reads were checked.
     pub counts: Counts,
+}
+
+impl Report {
+    /// The report on a history in which no operation succeeded.
+    pub(crate) fn nothing_succeeded(model: Model, events: usize) -> Report {
+        Report {
+            model,
+            ruling: Ruling::Unknown,
+            verdict: Ruling::Unknown.word(),
+            notes: vec![format!("{}: {NOTHING_SUCCEEDED}", model.word())],
+            events,
+            violation: None,
+            counts: Counts::default(),
+        }
+    }
 }
 
 /// Where a history is first impossible.
@@ -104,7 +121,9 @@ impl Recording {
 
     fn case<'a>(&'a self, options: &'a Options) -> Result<Case<'a>, String> {
         let tupled = self.dialect != super::Dialect::Jsonl && infer::tupled(&self.calls);
-        let model = options.model.map_or_else(|| infer::model(&self.calls, tupled), Ok)?;
+        let model = options
+            .model
+            .map_or_else(|| infer::model(&self.calls, tupled, options.init.is_some()), Ok)?;
         let ranges = self.calls.iter().any(|call| matches!(call.f.as_str(), "range" | "scan"));
         let empty = model == Model::Kv && !ranges && infer::begins_empty(&self.calls, tupled);
         let usual = if empty { Datum::Text(String::new()) } else { Datum::Absent };
@@ -118,6 +137,9 @@ impl Case<'_> {
         let events = self.recording.events();
         let (linear, note) = models::promise(self)?;
         let mut outcome = models::check(self, events as i64)?;
+        if !self.recording.calls.iter().any(|call| self.succeeded(call)) {
+            return Ok(Report::nothing_succeeded(self.model, events));
+        }
         outcome.findings.retain(|finding| ended || finding.lasts);
         let mut notes = vec![format!("{}: {note}", self.model.word())];
         notes.extend(outcome.remarks.iter().map(|(what, count)| format!("{what}: {count}")));
@@ -131,6 +153,15 @@ impl Case<'_> {
         let verdict =
             if ruling == Ruling::Linearizable && !linear { "valid" } else { ruling.word() };
         Ok(Report { model: self.model, ruling, verdict, notes, events, violation, counts })
+    }
+
+    /// Whether an operation returned a result that the model can check.
+    fn succeeded(&self, call: &Call) -> bool {
+        match call.f.as_str() {
+            "assign" | "subscribe" | "crash" | "debug-topic-partitions" => false,
+            "cas" if self.options.failed_cas_compared => call.status != Status::Unknown,
+            _ => call.status == Status::Ok,
+        }
     }
 
     /// The first event with which something is wrong for good, and what.

@@ -3,9 +3,12 @@
 //! form that is spelled out as a log or as EDN.
 
 mod dialects;
+mod durable;
 mod entries;
+mod evidence;
 mod models;
 mod orders;
+mod program_order;
 mod random;
 mod transactions;
 

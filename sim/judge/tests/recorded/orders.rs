@@ -99,7 +99,8 @@ fn verdicts_are_those_of_trying_every_order() {
             let (text, ops) = history(object, seed, (8, 3), true);
             let good = explained(object, &State::new(), &ops.iter().collect::<Vec<_>>(), true);
             let report = judged(&text, &options);
-            assert_eq!(report.verdict, if good { "linearizable" } else { "violated" }, "{text}");
+            let passed = if text.contains(":ok") { "linearizable" } else { "unknown" };
+            assert_eq!(report.verdict, if good { passed } else { "violated" }, "{text}");
             let Some(violation) = report.violation else { continue };
             bad += 1;
             let objects = |events: usize| {

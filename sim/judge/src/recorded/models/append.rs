@@ -66,7 +66,7 @@ pub(super) fn check(
         }
     }
     keys.iter().for_each(|(name, key)| lists.key(name, key));
-    txn::cycles(case, views, views.len(), lists.edges, outcome);
+    txn::cycles(case, views, views.len(), lists.edges, Vec::new(), outcome);
     Ok(())
 }
 
@@ -144,7 +144,10 @@ impl<'a> Lists<'a, '_> {
         let unread = |append: &&Append<'_>| {
             self.views[append.by].status == Status::Ok && !seen.contains(append.value)
         };
-        let unread: Vec<&Append<'a>> = key.appends.iter().filter(unread).take(FAN).collect();
+        let mut unread: Vec<&Append<'a>> = key.appends.iter().filter(unread).collect();
+        // The earliest acknowledged are the ones that a later read must not miss.
+        unread.sort_by_key(|append| self.views[append.by].ret);
+        unread.truncate(FAN);
         self.link(name, key, &order, &unread);
     }
 

@@ -1,7 +1,8 @@
 //! The operations of Jepsen's and Maelstrom's kafka workload, as `crate::kafka` judges them: `[:send key
 //! value]`, answered `[:send key [offset value]]`, and `[:poll]`, answered `[:poll {key [[offset value]
-//! ..]}]`. After an `assign`, a crash or a poll that went wrong a consumer may go on anywhere, so it counts
-//! as a new one; after a `subscribe` that is so for each poll. Left out: whether transactions are atomic.
+//! ..]}]`. After an `assign` or a crash a consumer may resume anywhere, so it counts as a new one. After a
+//! `subscribe` that holds for each poll, because a rebalance may come at any time. After a poll that did not
+//! complete `ok`, the next may skip records but not go back. Not checked: whether transactions are atomic.
 
 use std::collections::BTreeMap;
 
@@ -23,26 +24,28 @@ pub(super) fn check(
     for view in views {
         let process = view.op.process.as_str();
         let consumer = consumers.entry(process).or_default();
-        match view.f() {
-            "send" | "poll" | "txn" => {}
-            "assign" | "subscribe" | "crash" => {
+        let actions = actions(view)?;
+        if matches!(view.f(), "assign" | "subscribe" | "crash") {
+            if view.status != Status::Fail || view.f() == "crash" {
                 *consumer = (view.n, view.f() == "subscribe" || view.f() == "crash" && consumer.1);
-                continue;
             }
-            "debug-topic-partitions" => continue,
-            _ => return view.alien("send, poll, txn, assign, subscribe, crash"),
+            continue;
         }
-        if consumer.1 || view.status != Status::Ok && view.f() != "send" {
+        if consumer.1 {
             consumer.0 = view.n;
         }
-        let wrong =
-            || view.op.wrong("steps are [:send key value] and [:poll {key [[offset value] ..]}]");
-        let Datum::List(steps) = view.output.unwrap_or(view.input) else { return Err(wrong()) };
-        for step in steps {
-            let action = action(step, view.status == Status::Ok).ok_or_else(wrong)?;
+        for action in actions {
+            // A poll that failed may still have advanced the consumer's position.
+            let advanced = view.status == Status::Fail && matches!(action, Action::Poll(_));
+            let status = if advanced { Status::Unknown } else { view.status };
             let since = if matches!(action, Action::Poll(_)) { consumer.0 } else { 0 };
             let id = case.recording.calls[view.n].id.clone();
-            ops.push(Op { id, client: Some(format!("{process} {since}")), ..view.asks(action) });
+            ops.push(Op {
+                id,
+                status,
+                client: Some(format!("{process} {since}")),
+                ..view.asks(action)
+            });
         }
     }
     for anomaly in anomalies(&ops) {
@@ -58,6 +61,19 @@ pub(super) fn check(
         outcome.add(Finding { at: anomaly.at, lasts, ..view.shows(anomaly.name, anomaly.text) });
     }
     Ok(())
+}
+
+/// The sends and polls of an operation. One that only manages the consumer has none.
+pub(super) fn actions(view: &View<'_>) -> Result<Vec<Action>, String> {
+    match view.f() {
+        "send" | "poll" | "txn" => {}
+        "assign" | "subscribe" | "crash" | "debug-topic-partitions" => return Ok(Vec::new()),
+        _ => return view.alien("send, poll, txn, assign, subscribe, crash"),
+    }
+    let wrong =
+        || view.op.wrong("steps are [:send key value] and [:poll {key [[offset value] ..]}]");
+    let Datum::List(steps) = view.output.unwrap_or(view.input) else { return Err(wrong()) };
+    steps.iter().map(|step| action(step, view.status == Status::Ok).ok_or_else(wrong)).collect()
 }
 
 fn action(step: &Datum, answered: bool) -> Option<Action> {

@@ -3,15 +3,17 @@
 //! differ: a compare-and-set that failed is left out or has found another value, and a read of nil has found
 //! nothing or says nothing.
 
-use crate::account::account;
+use crate::account::possible;
 use crate::datum::Datum;
 use crate::history::{Action, Op, Part, Status};
-use crate::judgement::{Ruling, decide, decide_all};
+use crate::judgement::{Failure, first_failure};
 use crate::recorded::edn::pair;
 use crate::recorded::options::Model;
 use crate::recorded::picture::tame;
+use crate::recorded::precedence::program_order;
 use crate::recorded::report::NO_ORDER;
 use crate::recorded::view::{Case, Outcome, View};
+use crate::ways::{Found, search};
 
 /// Judges the operations on one value.
 pub(super) fn check(
@@ -27,22 +29,21 @@ pub(super) fn check(
     };
     let ops = views.iter().map(|view| op(case, view)).collect::<Result<_, _>>()?;
     let part = Part { key: None, init, ops };
-    match decide(&part, budget) {
-        Ruling::Linearizable => return Ok(()),
-        Ruling::Unknown => {
+    let order = program_order(case, views);
+    let reached = match search(&part, &order, budget) {
+        Found::Order(_) => return Ok(()),
+        Found::Budget => {
             outcome.spent = true;
             return Ok(());
         }
-        Ruling::Violated => {}
-    }
-    let Some(failure) = decide_all(std::slice::from_ref(&part), case.options.budget).failure else {
-        outcome.spent = true;
-        return Ok(());
+        Found::None { reached } => reached,
     };
+    let (op, at) = first_failure(&part, &order, reached, &mut case.options.budget.clone());
+    let failure = Failure { part: 0, op, at };
     if outcome.findings.iter().any(|known| known.at < failure.at) {
         return Ok(());
     }
-    let possible = account(&part, &failure).possible;
+    let possible = possible(&part, &order, &failure);
     let possible: Vec<String> = possible.iter().map(|answer| tame(answer, 60)).collect();
     let failing = &views[failure.op];
     let text = match (failing.f(), possible.as_slice()) {

@@ -2,11 +2,12 @@
 //! order of its values: the first comes before all others, and what a transaction read comes before what it
 //! wrote. Only edges that follow from this are drawn, so what is found is wrong, and not all that is wrong is
 //! found. It is enough for aborted and intermediate reads, lost updates, write skew and long forks.
+//! Under strict serializability, real time orders values too, as with Elle's `linearizable-keys?`.
 //!
 //! A value that no transaction of the history wrote is taken to come from a writer that was not recorded, as
 //! Elle and Jepsen's test for long forks take it; such values are counted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::txn::{self, FAN, Step};
 use crate::datum::Datum;
@@ -50,6 +51,7 @@ pub(super) fn check(
         }
     }
     let (mut nodes, mut edges) = (views.len(), Vec::new());
+    let mut timed = Vec::new();
     let happened = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
     for (name, key) in &keys {
         let init = case.init(Some(name));
@@ -66,9 +68,12 @@ pub(super) fn check(
             let lost = txn::lost_update(views, txn::level(case), (name, value), updaters);
             lost.into_iter().for_each(|finding| outcome.add(finding));
         }
-        link(views, (name, init), key, (&mut nodes, &mut edges), outcome);
+        let written = link(views, (name, init), key, (&mut nodes, &mut edges), outcome);
+        if txn::level(case) == Consistency::Linearizable {
+            link_by_real_time(views, (name, init), key, &written, &mut timed);
+        }
     }
-    txn::cycles(case, views, nodes, edges, outcome);
+    txn::cycles(case, views, nodes, edges, timed, outcome);
     Ok(())
 }
 
@@ -94,14 +99,14 @@ fn own<'a>(case: &Case<'_>, by: usize, steps: &[Step<'a>], key: &mut Key<'a>) ->
     odd
 }
 
-/// Draws the edges of a key that begins with a value.
+/// Draws the edges of a key that begins with a value. Returns each installed value with its writer.
 fn link<'a>(
     views: &[View<'_>],
     (name, init): (&'a Datum, &Datum),
     key: &Key<'a>,
     (nodes, edges): (&mut usize, &mut Vec<Edge<'a>>),
     outcome: &mut Outcome,
-) {
+) -> Vec<(usize, &'a Datum)> {
     let happened = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
     let mut edge =
         |kind, (from, x), (to, y)| edges.push(Edge { from, to, kind, about: [name, x, y] });
@@ -144,9 +149,50 @@ fn link<'a>(
             version.next.iter().take(FAN).for_each(|next| edge(Kind::Rw, (*reader, value), *next));
         }
     }
-    let Some((&init, first)) = key.get_key_value(init) else { return };
+    let Some((&init, first)) = key.get_key_value(init) else { return written };
     written.sort_unstable();
     for reader in &first.readers {
         written.iter().take(FAN).for_each(|next| edge(Kind::Rw, (*reader, init), *next));
+    }
+    written
+}
+
+/// Orders the values of a key by real time: `x` precedes `y` if a transaction that wrote or read `x`
+/// completed before one that wrote or read `y` was invoked.
+fn link_by_real_time<'a>(
+    views: &[View<'_>],
+    (name, init): (&'a Datum, &Datum),
+    key: &Key<'a>,
+    written: &[(usize, &'a Datum)],
+    edges: &mut Vec<Edge<'a>>,
+) {
+    // Per value: the first completion and the last invocation of the transactions that wrote or read it.
+    let span = |(by, value): &(usize, &Datum)| {
+        let users = key[value].readers.iter().chain([by]).filter_map(|op| views.get(*op));
+        let first_end = users.clone().map(View::end).min().unwrap_or(i64::MAX);
+        (first_end, users.map(|view| view.op.call).max().unwrap_or(i64::MIN))
+    };
+    let spans: Vec<(i64, i64)> = written.iter().map(span).collect();
+    let mut by_last_call: Vec<usize> = (0..written.len()).collect();
+    by_last_call.sort_by_key(|i| spans[*i].1);
+    let mut earlier: Vec<(i64, Option<usize>, &'a Datum)> =
+        written.iter().zip(&spans).map(|((by, value), span)| (span.0, Some(*by), *value)).collect();
+    earlier.extend(key.get_key_value(init).map(|(init, _)| (i64::MIN, None, *init)));
+    earlier.sort_unstable();
+    // The values that follow the current one, by their first completion.
+    let mut later: BTreeSet<(i64, usize)> = BTreeSet::new();
+    for (first_end, writer, x) in earlier.into_iter().rev() {
+        while let Some(i) = by_last_call.pop_if(|i| spans[*i].1 > first_end) {
+            later.insert((spans[i].0, i));
+        }
+        let mut next = later.iter().map(|(_, i)| *i).filter(|i| written[*i].1 != x).take(FAN);
+        let Some(first) = next.next() else { continue };
+        // A value that follows `first` is reached through it.
+        for i in next.filter(|i| spans[*i].1 < spans[first].0).chain([first]) {
+            let (to, y) = written[i];
+            let edge = |kind, from| Edge { from, to, kind, about: [name, x, y] };
+            edges.extend(writer.map(|from| edge(Kind::Ww, from)));
+            edges.extend(key[x].readers.iter().map(|from| edge(Kind::Rw, *from)));
+        }
     }
 }

@@ -2,7 +2,8 @@
 //! was acknowledged or a read brought it. It is `lost` if the read that began last began after that and does
 //! not have it, and no read beside that one has; `unexpected` if nobody had added it, or only in vain.
 //! Earlier reads that miss it are stale, which is counted, and wrong only if the set is to be linearizable;
-//! then an order is searched for too. Left out: removal.
+//! then an order is searched for too. A read that returns an element twice is a `duplicate`.
+//! Not modelled: removal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,6 +74,13 @@ pub(super) fn check(
     for (i, (view, found)) in reads.iter().enumerate() {
         if let Some(odd) = found.iter().find(|e| asked.get(**e).is_none_or(|at| *at > view.end())) {
             outcome.add(view.shows("unexpected", format!("{} was read and not added", brief(odd))));
+        }
+        let mut seen = BTreeSet::new();
+        let listed = view.output.map_or(&[][..], items);
+        if listed.len() > found.len()
+            && let Some(twice) = listed.iter().find(|element| !seen.insert(*element))
+        {
+            outcome.add(view.shows("duplicate", format!("{} was read twice", brief(twice))));
         }
         let due = known.iter().take_while(|(at, ..)| *at < view.op.call);
         let mut missing = due.filter(|(.., element)| !found.contains(element));

@@ -58,7 +58,11 @@ pub(super) fn promise(case: &Case<'_>) -> String {
         Consistency::ReadCommitted => ("read committed (G0, G1a, G1b, G1c)", Some("real time")),
         _ => ("serializability (G0 to G2)", Some("real time")),
     };
-    let blind = (case.model == Model::RwRegister).then_some("the order of blind writes");
+    let blind = match level(case) {
+        Consistency::Linearizable => "the order of concurrent blind writes",
+        _ => "the order of blind writes",
+    };
+    let blind = (case.model == Model::RwRegister).then_some(blind);
     let not: Vec<&str> = not.into_iter().chain(blind).collect();
     if not.is_empty() {
         checked.to_string()
@@ -106,12 +110,27 @@ fn real_time(views: &[View<'_>], edges: &mut Vec<Edge<'_>>) {
     }
 }
 
+/// The name of an anomaly whose cycle depends on real time.
+fn with_real_time(anomaly: &'static str) -> &'static str {
+    match anomaly {
+        "G0" => "G0-realtime",
+        "G1c" => "G1c-realtime",
+        "G-single" => "G-single-realtime",
+        "G2" => "G2-realtime",
+        "G-nonadjacent" | "long-fork" => "G-nonadjacent-realtime",
+        already => already,
+    }
+}
+
 /// Finds the forbidden cycles. Nodes beyond the views are writers that the history does not have.
-pub(super) fn cycles(
+/// `timed` are `ww` and `rw` edges that were inferred from real time; they are used only if the others form
+/// no forbidden cycle.
+pub(super) fn cycles<'a>(
     case: &Case<'_>,
     views: &[View<'_>],
     nodes: usize,
-    mut edges: Vec<Edge<'_>>,
+    mut edges: Vec<Edge<'a>>,
+    timed: Vec<Edge<'a>>,
     outcome: &mut Outcome,
 ) {
     if level(case) == Consistency::Linearizable {
@@ -130,7 +149,17 @@ pub(super) fn cycles(
             Kind::Rt => format!("rt  {a} returned before {b} was called"),
         }
     };
-    for (anomaly, cycle) in forbidden(nodes, &edges, level(case)) {
+    let mut found = forbidden(nodes, &edges, level(case));
+    if found.is_empty() && !timed.is_empty() {
+        edges.extend(timed);
+        found = forbidden(nodes, &edges, level(case));
+        // A stale read orders two writes both ways. The cycle through the reader explains it better.
+        if found.len() > 1 {
+            found.retain(|(anomaly, _)| !anomaly.starts_with("G0"));
+        }
+        found.iter_mut().for_each(|(anomaly, _)| *anomaly = with_real_time(anomaly));
+    }
+    for (anomaly, cycle) in found {
         let members = || cycle.iter().filter_map(|edge| views.get(edge.from));
         let Some(last) = members().max_by_key(|view| view.ret) else { continue };
         let head = format!("a cycle of {} transactions, each before the next", cycle.len());

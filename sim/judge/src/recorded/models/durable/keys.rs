@@ -1,0 +1,258 @@
+//! Durability of registers, keys, sets and lists. Operations, including transactions and range reads, are
+//! expanded into accesses to single keys. A final read must return a value that is not definitely
+//! overwritten, extended by every acknowledged append or add that no overwrite can have removed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Audit;
+use super::overwrites::Overwrites;
+use crate::datum::Datum;
+use crate::history::{Action, Status};
+use crate::recorded::counts;
+use crate::recorded::edn::{brief, items, pair};
+use crate::recorded::models::{registers, txn};
+use crate::recorded::options::Model;
+use crate::recorded::view::View;
+
+/// An operation, and the value that it wrote, appended or read.
+type Access<'a> = (usize, &'a Datum);
+
+/// The accesses to one key, in order of invocation. Failed operations are left out.
+#[derive(Default)]
+struct Accesses<'a> {
+    writes: Vec<Access<'a>>,
+    appends: Vec<Access<'a>>,
+    final_reads: Vec<Access<'a>>,
+}
+
+type Keys<'a> = BTreeMap<Option<&'a Datum>, Accesses<'a>>;
+
+/// A final read whose value is not that of any write that may still be current.
+struct Stale {
+    read: usize,
+    /// The latest write of the value.
+    source: Option<usize>,
+}
+
+impl<'a> Audit<'a> {
+    pub(super) fn keys(&mut self) -> Result<(), String> {
+        let mut keys = Keys::new();
+        for (i, view) in self.views.iter().enumerate() {
+            match self.case.model {
+                Model::MultiRegister | Model::RwRegister | Model::ListAppend => {
+                    self.expand_transaction(i, &mut keys)?;
+                }
+                Model::Kv if view.ranges() => {}
+                _ => self.expand_operation(i, keys.entry(view.key).or_default())?,
+            }
+        }
+        for (i, view) in self.views.iter().enumerate() {
+            if view.ranges() && view.op.last {
+                expand_range(i, view, &mut keys)?;
+            }
+        }
+        for (key, accesses) in &keys {
+            self.check_writes(*key, accesses);
+            self.check_appends(*key, accesses);
+        }
+        Ok(())
+    }
+
+    fn expand_operation(&self, i: usize, key: &mut Accesses<'a>) -> Result<(), String> {
+        let view = &self.views[i];
+        let action = match (self.case.model, view.f()) {
+            (Model::Set, "add" | "broadcast") => Action::Append(Datum::Absent, None),
+            (Model::Set, "read") => Action::Read(None),
+            (Model::Set, _) => return view.alien("add, read"),
+            _ => registers::op(self.case, view)?.action,
+        };
+        match action {
+            _ if view.status == Status::Fail => {}
+            Action::Read(_) if view.op.last && counts::reads(self.case, view) => {
+                let is_list = matches!(view.output, None | Some(Datum::List(_) | Datum::Absent));
+                if self.case.model == Model::Set && !is_list {
+                    return Err(view.op.wrong("expected the elements of the set as a list"));
+                }
+                key.final_reads.extend(view.output.map(|found| (i, found)));
+            }
+            Action::Read(_) | Action::Cas(_, _, Some(false)) => {}
+            Action::Write(_) if view.f() == "delete" => key.writes.push((i, &Datum::Absent)),
+            Action::Write(_) => key.writes.push((i, view.input)),
+            Action::Cas(..) => key.writes.extend(pair(view.input).map(|(_, new)| (i, new))),
+            Action::Append(..) => key.appends.push((i, view.input)),
+        }
+        Ok(())
+    }
+
+    fn expand_transaction(&self, i: usize, keys: &mut Keys<'a>) -> Result<(), String> {
+        let view = &self.views[i];
+        let appends = self.case.model == Model::ListAppend;
+        let steps = txn::steps(view, if appends { &["append"] } else { &["w", "write"] })?;
+        for step in steps.into_iter().filter(|_| view.status != Status::Fail) {
+            let key = keys.entry(Some(step.key)).or_default();
+            let wrote = key.writes.last().is_some_and(|(op, _)| *op == i);
+            let says_nothing = self.case.options.nil_reads_any && *step.value == Datum::Absent;
+            if step.writes && appends {
+                key.appends.push((i, step.value));
+            } else if step.writes {
+                // Only a transaction's last write to a key is ever visible.
+                key.writes.truncate(key.writes.len() - usize::from(wrote));
+                key.writes.push((i, step.value));
+            } else if view.op.last && !wrote && !says_nothing {
+                key.final_reads.push((i, step.value));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether `write` was invoked before `read` completed.
+    fn may_be_seen(&self, write: usize, read: usize) -> bool {
+        self.views[write].op.call < self.order.end[read]
+    }
+
+    /// Each final read returns the value of a write that is not definitely overwritten.
+    fn check_writes(&mut self, key: Option<&Datum>, accesses: &Accesses<'_>) {
+        let Accesses { writes, appends, final_reads } = accesses;
+        let is_ok = |op: &usize| self.views[*op].status == Status::Ok;
+        let acknowledged: BTreeSet<usize> =
+            writes.iter().map(|(op, _)| *op).filter(is_ok).collect();
+        let reads: Vec<usize> = final_reads.iter().map(|(op, _)| *op).collect();
+        let index = Overwrites::new(&self.order, &acknowledged, &reads);
+        let mut by_value: BTreeMap<&Datum, Vec<Access<'_>>> = BTreeMap::new();
+        writes.iter().for_each(|write| by_value.entry(write.1).or_default().push(*write));
+        let lists = matches!(self.case.model, Model::Set | Model::Log | Model::ListAppend);
+        let grows = lists || !appends.is_empty();
+        let mut covered = index.ancestors(&reads);
+        let mut stale = Vec::new();
+        for &(read, found) in final_reads {
+            let explains = |value: &Datum| value == found || grows && is_prefix(value, found);
+            let pool = if grows { Some(writes) } else { by_value.get(found) };
+            let pool = pool.map_or(&[][..], Vec::as_slice);
+            let pool = &pool[..pool.partition_point(|(write, _)| self.may_be_seen(*write, read))];
+            let sources =
+                pool.iter().rev().filter(|(write, value)| *write != read && explains(value));
+            let sources = sources.map(|(write, _)| *write);
+            let horizon = index.horizon(read);
+            let initial = explains(self.case.init(key));
+            if let Some(write) = sources.clone().find(|op| !index.is_overwritten(*op, &horizon)) {
+                covered.insert(write);
+            } else if !initial || horizon.latest_start.is_some() {
+                let source = sources.max_by_key(|write| self.order.end[*write]);
+                stale.push((Stale { read, source }, found, initial));
+            }
+        }
+        let last_read = reads.iter().map(|read| self.order.start[*read]).max();
+        covered.extend(acknowledged.iter().filter(|op| Some(self.order.end[**op]) < last_read));
+        self.cover_all(acknowledged.iter().copied(), &covered);
+        for (Stale { read, source }, found, initial) in stale {
+            let follows = |write: usize| source.is_none_or(|op| self.order.precedes(op, write));
+            let owed = |write: &usize| follows(*write) && self.order.precedes(*write, read);
+            let lost: Vec<usize> = acknowledged.iter().copied().filter(owed).collect();
+            let source = source.map(|write| &self.views[write]);
+            let (name, why) = match source {
+                Some(write) => ("lost", format!("the overwritten value of op {}", write.op.name())),
+                None if initial => ("lost", "the initial value".to_string()),
+                None => ("unexpected", "which was never written, or only by a failed write".into()),
+            };
+            let text = format!("{} found {}, {why}", subject(key), brief(found));
+            let mut finding = self.blame(read, name, text, &lost);
+            finding.others.extend(source.map(|write| write.n));
+            self.outcome.add(finding);
+        }
+    }
+
+    /// Each final read contains the appends that it is owed, and no element that was never appended.
+    fn check_appends(&mut self, key: Option<&Datum>, accesses: &Accesses<'_>) {
+        let Accesses { writes, appends, final_reads } = accesses;
+        let is_set = self.case.model == Model::Set;
+        let mut covered = BTreeSet::new();
+        for &(read, found) in final_reads {
+            let mut overwrites: Vec<usize> = Vec::new();
+            if !appends.is_empty() {
+                overwrites.extend(writes.iter().map(|(op, _)| *op));
+                overwrites.retain(|write| self.may_be_seen(*write, read));
+                overwrites.sort_by_key(|write| std::cmp::Reverse(self.order.end[*write]));
+            }
+            let mut unclaimed: BTreeMap<&Datum, usize> = BTreeMap::new();
+            items(found).iter().for_each(|item| *unclaimed.entry(item).or_default() += 1);
+            let mut lost = Vec::new();
+            for &(append, value) in appends {
+                let owed = self.order.precedes(append, read);
+                let present = match (found, value, unclaimed.get_mut(value)) {
+                    (Datum::Text(text), Datum::Text(part), _) => text.contains(part.as_str()),
+                    (.., Some(count @ 1..)) => {
+                        // A list must hold a value as often as it was appended.
+                        *count -= usize::from(owed && !is_set && overwrites.is_empty());
+                        true
+                    }
+                    _ => false,
+                };
+                covered.extend((owed || present).then_some(append));
+                if owed && !present && overwrites.iter().all(|op| self.order.precedes(*op, append))
+                {
+                    lost.push(append);
+                }
+            }
+            lost.dedup();
+            if !lost.is_empty() {
+                let text = format!("{} found {}", subject(key), brief(found));
+                let finding = self.blame(read, "lost", text, &lost);
+                self.outcome.add(finding);
+            }
+            if writes.is_empty() {
+                self.check_elements(key, (read, found), appends);
+            }
+        }
+        self.cover_all(appends.iter().map(|(op, _)| *op), &covered);
+    }
+
+    /// Each element that a final read found is initial or was appended.
+    fn check_elements(&mut self, key: Option<&Datum>, access: Access<'_>, appends: &[Access<'_>]) {
+        let (read, found) = access;
+        let init = self.case.init(key);
+        let appended = appends.iter().filter(|(append, _)| self.may_be_seen(*append, read));
+        let known: BTreeSet<&Datum> =
+            appended.map(|(_, value)| *value).chain(items(init)).chain([init]).collect();
+        if let Some(odd) = items(found).iter().find(|item| !known.contains(item)) {
+            let why = "which was never added, or only by a failed operation";
+            let text = format!("{} found the element {}, {why}", subject(key), brief(odd));
+            self.outcome.add(self.views[read].shows("unexpected", text));
+        }
+    }
+}
+
+/// A final range read is a read of every key in its range.
+fn expand_range<'a>(i: usize, view: &View<'a>, keys: &mut Keys<'a>) -> Result<(), String> {
+    let wrong = || view.op.wrong("expected [from to], with the result [[key value] ..]");
+    let (from, to) = pair(view.input).ok_or_else(wrong)?;
+    let Some(output) = view.output else { return Ok(()) };
+    let found: Option<BTreeMap<&Datum, &Datum>> = items(output).iter().map(pair).collect();
+    let found = found.ok_or_else(wrong)?;
+    for key in found.keys() {
+        keys.entry(Some(key)).or_default();
+    }
+    for (key, accesses) in keys.range_mut(Some(from)..) {
+        let Some(key) = key.filter(|key| *to == Datum::Absent || *key < to) else { break };
+        accesses.final_reads.push((i, found.get(key).copied().unwrap_or(&Datum::Absent)));
+    }
+    Ok(())
+}
+
+/// Whether appending to `base` can produce `found`.
+fn is_prefix(base: &Datum, found: &Datum) -> bool {
+    match (base, found) {
+        (Datum::Absent, Datum::Text(_) | Datum::List(_)) => true,
+        (Datum::Text(base), Datum::Text(text)) => text.starts_with(base.as_str()),
+        (Datum::List(base), Datum::List(list)) => list.starts_with(base),
+        (Datum::List(base), Datum::Absent) => base.is_empty(),
+        (Datum::Text(base), Datum::List(list)) => {
+            matches!(list.first(), Some(Datum::Text(first)) if first.starts_with(base.as_str()))
+        }
+        (base, Datum::List(list)) => list.first() == Some(base),
+        _ => false,
+    }
+}
+
+fn subject(key: Option<&Datum>) -> String {
+    key.map_or("the final read".to_string(), |key| format!("the final read of key {}", brief(key)))
+}

@@ -1,0 +1,79 @@
+//! Histories that must not pass: nothing succeeded, no model fits, or an anomaly is easy to overlook.
+
+use judge::recorded::{Consistency, Line, line};
+
+use super::{at, judged, log, read, said};
+
+#[test]
+fn a_history_in_which_nothing_succeeded_is_unknown() {
+    let text = log("0 invoke write 1; 0 info write 1; 1 invoke read; 1 fail read");
+    let report = judged(&text, &at(None));
+    assert_eq!(report.verdict, "unknown");
+    assert!(report.notes[0].contains("no operation succeeded"));
+    assert!(read(&text).expect("a log").watch(&at(None)).expect("a register").is_none());
+    assert_eq!(said("0 do assign [:k]; 0 invoke poll [[:poll]]", &at(None)), "kafka unknown");
+    let jsonl =
+        r#"{"id":1,"model":"log","ops":[{"id":1,"f":"append","in":[1],"call":1,"status":"fail"}]}"#;
+    let Ok(Line::Judged(_, report)) = line(jsonl, &at(None)) else { panic!("not judged") };
+    assert_eq!((report.model.word(), report.verdict), ("log", "unknown"));
+}
+
+#[test]
+fn real_time_orders_blind_writes() {
+    let strict = at(Some(Consistency::Linearizable));
+    let stale = "0 do txn [[:w :x 1]]; 0 do txn [[:w :x 2]]; 0 do txn [[:r :x 1]]";
+    assert_eq!(said(stale, &strict), "rw-register violated G-single-realtime");
+    assert_eq!(said(stale, &at(None)), "rw-register valid");
+    let concurrent = "0 invoke txn [[:w :x 1]]; 1 do txn [[:w :x 2]]; 0 ok txn [[:w :x 1]]";
+    let reads = |first, second| {
+        let short =
+            format!("{concurrent}; 2 do txn [[:r :x {first}]]; 2 do txn [[:r :x {second}]]");
+        judged(&log(&short), &strict).verdict
+    };
+    assert_eq!([reads(1, 1), reads(2, 2), reads(1, 2)], ["valid", "valid", "violated"]);
+}
+
+#[test]
+fn a_missed_append_is_found_although_no_read_shows_it() {
+    let slow = |kind: &str| -> String {
+        (1..=40).map(|p| format!("{p} {kind} txn [[:append :x {p}]]; ")).collect()
+    };
+    let missed = "0 do txn [[:append :x 0]]; 0 do txn [[:r :x nil]]";
+    let crowded = format!("{}{missed}; {}0 do txn [[:r :y nil]]", slow("invoke"), slow("ok"));
+    for short in [missed, &crowded] {
+        let strict = at(Some(Consistency::Linearizable));
+        assert_eq!(said(short, &strict), "list-append violated G-single-realtime");
+    }
+}
+
+#[test]
+fn a_set_holds_no_element_twice() {
+    assert_eq!(said("0 do add 1; 1 do read ->[1 1]", &at(None)), "set violated duplicate");
+}
+
+#[test]
+fn a_poll_goes_back_only_after_reassignment() {
+    let poll = "1 do poll [[:poll]]->[[:poll {:k [[0 5]]}]]";
+    let verdict = |between: &str| {
+        let send = "0 do send [[:send :k 5]]->[[:send :k [0 5]]]";
+        said(&format!("{send}; {poll}; {between}{poll}"), &at(None))
+    };
+    let failed_poll = "1 invoke poll [[:poll]]; 1 fail poll; ";
+    for between in ["", failed_poll, "1 invoke assign [:k]; 1 fail assign; "] {
+        assert_eq!(verdict(between), "kafka violated nonmonotonic-poll", "{between}");
+    }
+    assert_eq!(verdict("1 do assign [:k]; "), "kafka valid");
+}
+
+#[test]
+fn a_workload_without_a_model_is_refused() {
+    let balances = "0 do read ->{0 5, 1 5}";
+    for short in [
+        balances,
+        &format!("{balances}; 0 do transfer {{:from 0, :to 1, :amount 2}}"),
+        "0 do add 1; 0 do read ->1; 0 invoke reset; 0 fail reset",
+    ] {
+        let error = read(&log(short)).expect("a log").judge(&at(None)).expect_err(short);
+        assert!(error.contains("no model for this workload"), "{error}");
+    }
+}
