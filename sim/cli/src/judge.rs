@@ -30,6 +30,7 @@ Files are told by their content, and may be gzipped:
   Jepsen's and Maelstrom's EDN   {:process 0, :type :invoke, :f :read, :value nil}, alone or in a list
   their logs and history.txt     INFO jepsen.util - 0 :invoke :read nil
   porcupine's test data          either of these
+  JSON events                    the same fields as in EDN, in objects alone or in an array
   JSONL                          see below
 
 What failed (:fail) did not happen. What timed out (:info) or never returned may take effect at any later
@@ -45,7 +46,9 @@ The operations tell the model. `:key`, or values that are all [key value], tell 
   multi-register  [[:read k v] [:write k v]..]
   list-append     [[:r k [v..]] [:append k v]..]        rw-register    [[:r k v] [:w k v]..]
 Transactions are checked for serializability, sets for lost elements, counters for their bounds, kafka for
-its anomalies, all others for linearizability. The verdict is `valid` where less than that was checked.
+its anomalies, all others for linearizability. The verdict is `valid` where less than that was checked,
+and `unknown` if no operation succeeded. `--consistency durable` checks only that the reads marked :final?
+reflect every acknowledged write. An invocation with `:after N` follows the operation with `:index N`.
 
 JSONL says its model, first value and meaning of nil itself.
 A line is one history:
@@ -98,7 +101,7 @@ pub struct Judge {
     #[arg(long, value_name = "VALUE", value_parser = recorded::value)]
     #[arg(allow_negative_numbers = true)]
     pub init: Option<Datum>,
-    /// What is promised of transactions, a set, a counter or a queue.
+    /// What is promised of transactions, a set, a counter or a queue; `durable` applies to every model.
     #[arg(long, value_name = "LEVEL", value_parser = one_of(Consistency::ALL))]
     pub consistency: Option<Consistency>,
     /// A cas that failed did not happen, or was carried out and found another value.
