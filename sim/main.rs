@@ -97,10 +97,12 @@ fn nodes() -> Vec<Word<Boot>> {
             "program",
             "Any program, as it is: a command that runs on each host.",
             &[],
-            &[programs::ProgramEvent::WORDS],
+            &[programs::ProgramEvent::WORDS, programs::HistoryEvent::WORDS],
             programs::Config::validate,
             programs::node,
         )
+        .promising(&["linearizable"])
+        .with_duration_jitter("25%")
         // It may print or store what day it is.
         .dated(),
         node(

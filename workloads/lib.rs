@@ -1,7 +1,7 @@
 //! Loads. One file is one word that a scenario's `[[workload]]` may name; this list is all of them.
 //! `kv` is no word: it is what the loads on the store share; `kafka`, `kafka_content` and
 //! `kafka_records` are that for those on brokers, and `wire` for those on services that are not ours.
-//! `v8` is a heap of Node.js.
+//! `reporter` records the operations of clients that talk to programs. `v8` is a heap of Node.js.
 //!
 //! A load is what one client after another asks for. It goes through the client library of the node
 //! that it is made for, records through its own host what it asked and was told, and knows nothing
@@ -17,6 +17,7 @@ mod kafka;
 mod kafka_content;
 mod kafka_records;
 mod kv;
+mod reporter;
 mod v8;
 mod wire;
 

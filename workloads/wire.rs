@@ -108,7 +108,8 @@ fn text(bytes: Vec<u8>) -> String {
 }
 
 fn read_redis(bytes: &[u8], gets: bool) -> Read {
-    let decoded = decode(bytes).map_err(|error| format!("no answer of redis: {error}"))?;
+    let decoded = decode(bytes)
+        .map_err(|error| format!("the reply is not in the redis protocol: {error}"))?;
     Ok(decoded.map(|(frame, len)| {
         let answer = match frame {
             OwnedFrame::BulkString(value) => Answer::Found(Some(text(value))),
@@ -144,7 +145,8 @@ fn read_memcached(bytes: &[u8]) -> Read {
 fn read_http(bytes: &[u8], gets: bool, closed: bool) -> Read {
     let mut headers = [httparse::EMPTY_HEADER; 64];
     let mut response = httparse::Response::new(&mut headers);
-    let parsed = response.parse(bytes).map_err(|error| format!("no answer in HTTP: {error}"))?;
+    let parsed =
+        response.parse(bytes).map_err(|error| format!("the reply is not HTTP: {error}"))?;
     let httparse::Status::Complete(head) = parsed else { return Ok(None) };
     let find = |name: &str| response.headers.iter().find(|h| h.name.eq_ignore_ascii_case(name));
     let (body, end) = match find("content-length") {

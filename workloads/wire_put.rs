@@ -1,24 +1,24 @@
-//! Clients that put values into a service which is not ours, by a protocol that it speaks, and read them
-//! back after the blackout. Each key has one writer, who counts its versions; so it is known which write
-//! was the last that the service acknowledged.
+//! Built-in clients for a service that is not ours. They write and read keys in a protocol that the service
+//! speaks, and read every key back after the final fault. Each key has one writer and each value is unique.
 //!
-//! What was sent and not answered may have happened: it is recorded as unknown and never repeated. A refusal
-//! says that nothing was done. Left out: reads during the load.
+//! A request that was sent and not answered may have taken effect: it is recorded as `info` and is not
+//! retried. A refusal means that nothing was done.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use host::settings::Text;
-use host::unit::Span;
+use host::unit::{Ratio, Span};
 use host::{Addr, Mono};
-use kernel::event::OpEnd;
+use judge::Datum;
+use judge::recorded::Kind;
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 use programs::ProgramEvent;
 
 use crate::Anew;
-use crate::kv::{begin, draw_span, value_id};
-use crate::lock;
+use crate::kv::{begin, draw_span};
+use crate::reporter::Reporter;
 use crate::wire::{Answer, Line, Protocol, Request};
 
 host::settings! {
@@ -28,9 +28,9 @@ host::settings! {
         protocol: Protocol = "redis";
         /// Its port.
         port: u64 = "6379", "1..65535";
-        /// The host that is written to.
+        /// The host that is written to, and read from during the load.
         to: Text = "n1";
-        /// The host that is read from after the blackout; empty: the one that was written to.
+        /// The host that is read from after the final fault; empty: the one that was written to.
         from: Text = "";
         /// How many clients put at the same time, each one value after another.
         clients: u64 = "4", "1..1000";
@@ -38,138 +38,183 @@ host::settings! {
         count: u64 = "400", "1..100000000";
         /// Keys of each client.
         keys: u64 = "10", "1..1000000";
+        /// The share of puts that are followed by a read of any client's key.
+        reads: Ratio = "25%";
+        /// The time from the start of the load to the first put. Faults are already active.
+        delay: Duration = "0ns", "0ns..1h";
         /// The pause after each put.
         think: Span = "1ms..20ms", "0ns..1h";
-        /// How long an answer is waited for.
+        /// The timeout of a request.
         within: Duration = "2s", "1ms..1h";
     }
 }
 
-pub const ABOUT: &str =
-    "Clients put values into a service that is not ours, and read them back after a blackout.";
+pub const ABOUT: &str = "Clients write and read keys of a service that is not ours, and read them back after the final fault.";
+
+/// The pause before a client connects again, or retries a read-back.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// The least time that a service gets to recover before a key counts as unreadable.
+const RECOVERY_MIN: Duration = Duration::from_secs(30);
+/// A client reports at most `REASONS_MAX` distinct errors, of at most `REASON_CHARS_MAX` characters.
+const REASONS_MAX: usize = 5;
+const REASON_CHARS_MAX: usize = 160;
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let clients = params.clients;
-    let start = move || WirePut { params: params.clone(), unclear: Mutex::default() };
+    let start = move || WirePut { params: params.clone() };
     Ok(Anew { clients, start })
 }
 
 struct WirePut {
     params: Params,
-    /// Values of puts without a known outcome. Such a put may be done after later ones.
-    unclear: Mutex<BTreeSet<u64>>,
-}
-
-/// The key of a client and its version, which its value says too.
-fn value(version: u64, id: u64) -> String {
-    format!("{version}:{id}")
-}
-
-fn parse(text: &str) -> (u64, u64) {
-    let numbers = text.split_once(':').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
-    // Something that nobody wrote.
-    numbers.unwrap_or((0, u64::MAX))
 }
 
 /// What became of a request.
-enum Told {
+enum Reply {
     Answer(Answer),
-    /// It was sent; no answer came.
+    /// It was sent and no answer came.
     Lost,
-    /// Nobody took it in time.
-    Unheard,
+    /// It was never sent, because no connection could be made.
+    Unsent,
 }
 
-/// A client's line to a host, dialled anew when it broke.
-struct Asker {
+/// One client's connection to a host, which is reopened when it breaks, and its history.
+struct Connection {
     client: Client,
+    reporter: Reporter,
     to: Addr,
     protocol: Protocol,
+    timeout: Duration,
     line: Option<Line>,
-    /// It has ever been connected.
-    heard: bool,
-    /// Reasons that it has told.
-    told: BTreeSet<String>,
+    has_been_answered: bool,
+    reasons: BTreeSet<String>,
 }
 
-/// So many different reasons a client tells, and so much of each.
-const REASONS: usize = 5;
-const REASON: usize = 160;
-
-impl Asker {
-    fn new(client: &Client, params: &Params, to: &str) -> Asker {
-        let to = Addr(format!("{to}:{}", params.port));
-        let (client, protocol) = (client.clone(), params.protocol);
-        Asker { client, to, protocol, line: None, heard: false, told: BTreeSet::new() }
+impl Connection {
+    fn new(client: &Client, reporter: Reporter, params: &Params, to: &str) -> Connection {
+        Connection {
+            client: client.clone(),
+            reporter,
+            to: Addr(format!("{to}:{}", params.port)),
+            protocol: params.protocol,
+            timeout: params.within,
+            line: None,
+            has_been_answered: false,
+            reasons: BTreeSet::new(),
+        }
     }
 
-    /// Puts into the story why the service does not do what it is asked for.
-    fn tell(&mut self, why: &str) {
-        let why: String = why.lines().next().unwrap_or_default().chars().take(REASON).collect();
-        if !why.is_empty() && self.told.len() < REASONS && self.told.insert(why.clone()) {
+    async fn put(&mut self, id: u64, key: &str, value: &str) {
+        let request = programs::Request::new("write", Some(text(key)), text(value));
+        let pending = self.reporter.invoke(id, request);
+        let kind = match self.send(Request::Put { key, value }).await {
+            Reply::Answer(Answer::Done) => Kind::Ok,
+            Reply::Lost | Reply::Answer(Answer::Unclear) => Kind::Info,
+            Reply::Answer(_) | Reply::Unsent => Kind::Fail,
+        };
+        self.reporter.complete(pending, kind, Datum::Absent);
+    }
+
+    /// Reads a key and returns whether that succeeded.
+    async fn get(&mut self, id: u64, key: &str) -> bool {
+        let request = programs::Request::new("read", Some(text(key)), Datum::Absent);
+        let pending = self.reporter.invoke(id, request);
+        let Reply::Answer(Answer::Found(found)) = self.send(Request::Get { key }).await else {
+            self.reporter.complete(pending, Kind::Fail, Datum::Absent);
+            return false;
+        };
+        self.reporter.complete(pending, Kind::Ok, found.map_or(Datum::Absent, Datum::Text));
+        true
+    }
+
+    async fn send(&mut self, request: Request<'_>) -> Reply {
+        let clock = self.client.host.clock();
+        let deadline = clock.now() + self.timeout;
+        let Some(mut line) = self.connect(deadline).await else {
+            self.explain_silence("cannot connect to");
+            return Reply::Unsent;
+        };
+        match clock.within(deadline.since(clock.now()), line.ask(request)).await {
+            Some(Ok(answer)) => {
+                match &answer {
+                    Answer::Refused(why) => self.explain(&format!("{} refuses: {why}", self.to)),
+                    Answer::Unclear if !self.has_been_answered => {
+                        self.explain(&format!("{} replies with a server error (5xx)", self.to));
+                    }
+                    _ => self.has_been_answered = true,
+                }
+                self.line = Some(line).filter(|line| !line.over);
+                return Reply::Answer(answer);
+            }
+            Some(Err(why)) if why.is_empty() => {
+                self.explain_silence("the connection was closed by")
+            }
+            Some(Err(why)) => self.explain(&why),
+            None => self.explain_silence("no reply from"),
+        }
+        Reply::Lost
+    }
+
+    async fn connect(&mut self, deadline: Mono) -> Option<Line> {
+        let clock = self.client.host.clock();
+        while self.line.is_none() && clock.now() < deadline {
+            self.line = Line::dial(&self.client.host, &self.to, self.protocol).await;
+            if self.line.is_none() {
+                clock.sleep(RETRY_PAUSE).await;
+            }
+        }
+        self.line.take()
+    }
+
+    /// Explains a failure without an answer. Once the service has answered, faults are the likelier cause.
+    fn explain_silence(&mut self, what: &str) {
+        if !self.has_been_answered {
+            self.explain(&format!("{what} {} (protocol {})", self.to, self.protocol.word()));
+        }
+    }
+
+    /// Puts into the timeline why the service does not serve this client.
+    fn explain(&mut self, why: &str) {
+        let why: String =
+            why.lines().next().unwrap_or_default().chars().take(REASON_CHARS_MAX).collect();
+        if self.reasons.len() < REASONS_MAX && self.reasons.insert(why.clone()) {
             self.client.host.emit(ProgramEvent::Unserved { why });
         }
     }
+}
 
-    async fn ask(&mut self, request: Request<'_>, until: Mono) -> Told {
-        let clock = self.client.host.clock();
-        while clock.now() < until {
-            if self.line.is_none() {
-                self.line = Line::dial(&self.client.host, &self.to, self.protocol).await;
-            }
-            let Some(mut line) = self.line.take() else {
-                clock.sleep(Duration::from_millis(20)).await;
-                continue;
-            };
-            self.heard = true;
-            let left = until.since(clock.now());
-            return match clock.within(left, line.ask(request)).await {
-                Some(Ok(answer)) => {
-                    if let Answer::Refused(why) = &answer {
-                        self.tell(why);
-                    }
-                    self.line = Some(line).filter(|line| !line.over);
-                    Told::Answer(answer)
-                }
-                Some(Err(why)) => {
-                    self.tell(&why);
-                    Told::Lost
-                }
-                None => Told::Lost,
-            };
-        }
-        if !self.heard {
-            self.tell(&format!("nobody listens at {}", self.to));
-        }
-        Told::Unheard
-    }
+fn text(text: &str) -> Datum {
+    Datum::Text(text.to_string())
+}
+
+/// The name of a key of the client with this number, which is counted from 0.
+fn key(client: u64, index: u64) -> String {
+    format!("c{}-{index}", client + 1)
 }
 
 impl Load for WirePut {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            let (params, clock) = (&self.params, client.host.clock());
-            let mut asker = Asker::new(&client, params, &params.to.0);
+            let params = &self.params;
+            let clock = client.host.clock();
+            if !params.delay.is_zero() {
+                clock.sleep(params.delay).await;
+            }
+            let reporter = Reporter::start(&client, false);
+            let mut connection = Connection::new(&client, reporter, params, &params.to.0);
             begin(&client, Duration::from_millis(20)).await;
             for op in (client.index..params.count).step_by(params.clients as usize) {
                 let mut rng = client.host.rng("load", op);
-                let key = format!("{}-{}", client.host.name(), rng.below(params.keys));
+                let written = key(client.number, rng.below(params.keys));
                 let pause = draw_span(params.think, &mut rng);
                 if !client.skips(op) {
-                    // Versions grow with the operations, so that none is used twice.
-                    let (id, version) = (value_id(client.number, op), op + 1);
-                    client.invoked(op, "put", &key, id);
-                    let request = Request::Put { key: &key, value: &value(version, id) };
-                    let (end, version) = match asker.ask(request, clock.now() + params.within).await
-                    {
-                        Told::Answer(Answer::Done) => (OpEnd::Ok, version),
-                        Told::Lost | Told::Answer(Answer::Unclear) => (OpEnd::Unknown, 0),
-                        Told::Answer(_) | Told::Unheard => (OpEnd::Fail, 0),
-                    };
-                    if end == OpEnd::Unknown {
-                        lock(&self.unclear).insert(id);
+                    connection.put(op, &written, &format!("op{op}-{}", client.host.name())).await;
+                    if rng.chance(params.reads.0) {
+                        let writer = client.number - client.index + rng.below(params.clients);
+                        connection
+                            .get(params.count + op, &key(writer, rng.below(params.keys)))
+                            .await;
                     }
-                    client.returned(op, end, version, id);
                 }
                 clock.sleep(pause).await;
             }
@@ -178,49 +223,26 @@ impl Load for WirePut {
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            let (params, clock) = (&self.params, client.host.clock());
+            let params = &self.params;
+            let clock = client.host.clock();
             let from = if params.from.0.is_empty() { &params.to.0 } else { &params.from.0 };
-            let mut asker = Asker::new(&client, params, from);
-            for number in 0..params.keys {
-                let key = format!("{}-{number}", client.host.name());
-                let until = clock.now() + params.within * 3;
-                loop {
-                    match asker.ask(Request::Get { key: &key }, until).await {
-                        Told::Answer(Answer::Found(found)) => {
-                            let read = found.as_deref().map(parse);
-                            if let (Some((_, u64::MAX)), Some(text)) = (read, found) {
-                                let value = text.chars().take(REASON).collect();
-                                client.host.emit(ProgramEvent::Damaged { key: key.clone(), value });
-                            }
-                            let unclear = lock(&self.unclear);
-                            let late = |(version, id)| match unclear.contains(&id) {
-                                true => (params.count + version, id),
-                                false => (version, id),
-                            };
-                            client.read_back(&key, read.map(late));
-                        }
-                        // A service that still starts says so, and one that closed the line may take a new
-                        // one.
-                        Told::Answer(_) | Told::Lost if clock.now() < until => {
-                            clock.sleep(Duration::from_millis(20)).await;
-                            continue;
-                        }
-                        _ => client.read_back_failed(&key),
+            let mut connection =
+                Connection::new(&client, Reporter::start(&client, true), params, from);
+            let deadline = clock.now() + self.read_back_timeout();
+            for index in 0..params.keys {
+                let key = key(client.number, index);
+                // A service that is still starting refuses, or does not listen yet.
+                while !connection.get(index, &key).await {
+                    if clock.now() >= deadline {
+                        return client.read_back_failed(&key);
                     }
-                    break;
+                    clock.sleep(RETRY_PAUSE).await;
                 }
             }
         })
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_value_says_its_version() {
-        assert_eq!(parse(&value(7, 1 << 32)), (7, 1 << 32));
-        assert_eq!(parse("garbage").1, u64::MAX);
+    fn read_back_timeout(&self) -> Duration {
+        RECOVERY_MIN.max(self.params.within * 3)
     }
 }

@@ -14,19 +14,23 @@
 //! outcome can come no more once the same session's next command was acknowledged: it counts for good
 //! as one that may have come last.
 //! Source: Jepsen's lost-write checks, etcd's robustness tests.
+//!
+//! This file covers the clients of built-in nodes. For clients that talk to programs see `client_history`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kernel::check::{Check, Excused, Fact, Finding, View};
 use kernel::event::{ClientEvent, OpEnd};
+use kernel::evidence::{Evidence, MistakeKind};
 use kernel::registry::CheckWord;
 
-use crate::{always, plain};
+use crate::always;
+use crate::client_history::{ByClient, Level};
 
-pub const WORD: CheckWord = always(
-    "every acknowledged write reads back after all hosts lost power at once",
-    plain::<AckedDurable>,
-);
+pub const WORD: CheckWord =
+    always("every acknowledged write reads back after all hosts lost power at once", |argument| {
+        ByClient::<AckedDurable>::make(argument, Level::Durable)
+    });
 
 /// An operation: (client's host, its number).
 type Op = (usize, u64);
@@ -63,6 +67,10 @@ struct Key {
     possible: BTreeMap<u64, u64>,
     /// Deletes under way or without known outcome.
     may_delete: u64,
+    /// How many writes were acknowledged.
+    acknowledgements: u64,
+    /// Whether a client read it back, or tried to.
+    is_read_back: bool,
 }
 
 /// What was promised, by key.
@@ -77,6 +85,7 @@ struct AckedDurable {
 
 impl Key {
     fn acknowledges(&mut self, name: &str, write: Acked) -> Result<(), String> {
+        self.acknowledgements += 1;
         match write.left {
             Left::Value(value) => {
                 self.possible.insert(value, write.version);
@@ -201,6 +210,11 @@ impl Check for AckedDurable {
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get::<ClientEvent>() else { return Ok(()) };
+        if let ClientEvent::ReadBack { key, .. } | ClientEvent::ReadBackFailed { key, .. } = event
+            && let Some(key) = self.keys.get_mut(key)
+        {
+            key.is_read_back = true;
+        }
         let judged = match event {
             ClientEvent::Invoked { op, kind, key, value, .. } => {
                 match *kind {
@@ -224,6 +238,25 @@ impl Check for AckedDurable {
             },
         };
         judged.map_err(|text| Finding::at(fact.host, text))
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        let acknowledged = self.keys.values().map(|key| key.acknowledgements).sum();
+        let read =
+            self.keys.iter().filter(|(name, key)| key.is_read_back && !self.unread.contains(*name));
+        let evidence = Evidence::default()
+            .count(acknowledged, "writes acknowledged")
+            .count(read.map(|(_, key)| key.acknowledgements).sum(), "read back");
+        let Some((name, _)) =
+            self.keys.iter().find(|(_, key)| key.acked.is_some() && !key.is_read_back)
+        else {
+            return evidence;
+        };
+        let text = format!(
+            "a write to {name:?} was acknowledged and the key was never read back; `Load::read_back` must \
+             call `Client::read_back` or `Client::read_back_failed` for every key that was written"
+        );
+        evidence.mistake(MistakeKind::NoReadBack, text)
     }
 
     fn excused(&self) -> Option<Excused> {

@@ -1,57 +1,69 @@
-//! A client's command ends with 0 once everything is healed and the power has been off and on. While faults
-//! last it may end as it likes: a tool that loses its connection says so. What it prints stands in the
-//! story. Left out: commands that never end; the run says then that clients have not read back.
+//! A client's command exits with 0 once everything is healed and the nodes have restarted from the final
+//! fault. During the load it may fail: a tool that loses its connection says so.
+//!
+//! The verdict waits for the end of the run, so that lost data is reported before the failure that it causes.
+//! A command that never exits is reported by the engine.
 
 use std::collections::BTreeMap;
 
-use kernel::check::{Check, Fact, Finding, View};
+use kernel::check::{Check, Conclusion, Fact, Finding, View};
 use kernel::event::{ClientEvent, OpEnd};
 use kernel::registry::CheckWord;
-
 use programs::ProgramEvent;
 
 use crate::{always, enters, plain};
 
 pub const WORD: CheckWord = always(
-    "a client's command ends with 0 after everything is healed and all hosts lost power at once",
+    "a client's command exits with 0 after everything is healed and all nodes have restarted",
     plain::<CommandSucceeds>,
 );
 
-/// Commands that run after the blackout, by client's host and operation.
 #[derive(Default)]
 struct CommandSucceeds {
-    after: bool,
-    runs: BTreeMap<(usize, u64), String>,
-    /// With what the last command of a host ended.
-    codes: BTreeMap<usize, i32>,
+    is_reading_back: bool,
+    /// The command that each client's host runs after the final fault.
+    commands: BTreeMap<usize, String>,
+    /// Why each host's command last failed.
+    reasons: BTreeMap<usize, String>,
+    failure: Option<Finding>,
 }
 
 impl Check for CommandSucceeds {
     hears!(KERNEL, CLIENTS, PROGRAMS);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        self.after |= enters(fact, "read_back_begins");
-        if let Some(ProgramEvent::Ended { code }) = fact.get() {
-            self.codes.insert(fact.host, *code);
+        self.is_reading_back |= enters(fact, "read_back_begins");
+        if !self.is_reading_back {
+            return Ok(());
         }
+        let reason = match fact.get() {
+            Some(ProgramEvent::Ended { code }) => Some(format!(
+                "with {code} until `within` has passed; raise it if the server is only slow to recover"
+            )),
+            Some(ProgramEvent::Stuck { why }) => Some(format!("because {why}")),
+            _ => None,
+        };
+        self.reasons.extend(reason.map(|reason| (fact.host, reason)));
         match fact.get() {
-            Some(ClientEvent::Invoked { op, kind: "run", key, .. }) if self.after => {
-                self.runs.insert((fact.host, *op), key.clone());
+            Some(ClientEvent::Invoked { kind: "run", key, .. }) => {
+                self.commands.insert(fact.host, key.clone());
             }
-            Some(ClientEvent::Returned { op, end: OpEnd::Fail, .. }) => {
-                if let Some(command) = self.runs.remove(&(fact.host, *op)) {
-                    let code = self.codes.get(&fact.host).map(|code| format!(" with {code}"));
-                    let text = format!(
-                        "`{command}` fails on {}{} though all is healed",
-                        view.name(fact.host),
-                        code.unwrap_or_default()
-                    );
-                    return Err(Finding::at(fact.host, text));
-                }
+            Some(ClientEvent::Returned { end: OpEnd::Fail, .. }) if self.failure.is_none() => {
+                let Some(command) = self.commands.get(&fact.host) else { return Ok(()) };
+                let reason = self.reasons.get(&fact.host).map_or("", String::as_str);
+                let host = view.name(fact.host);
+                let text = format!(
+                    "a client fails though all is healed; `{command}` fails on {host} {reason}"
+                );
+                self.failure = Some(Finding::at(fact.host, text));
             }
             _ => {}
         }
         Ok(())
+    }
+
+    fn conclude(&mut self, _: &View<'_>) -> Conclusion {
+        self.failure.take().map_or(Conclusion::Holds, Conclusion::Violated)
     }
 
     fn reads_back(&self) -> bool {

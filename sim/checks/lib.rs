@@ -13,7 +13,7 @@ use host::Event;
 use kernel::check::{Check, Fact, Finding, Hears, View};
 use kernel::event::{ClientEvent, KernelEvent};
 use kernel::registry::{CheckWord, MakeCheck, Property};
-use programs::ProgramEvent;
+use programs::{HistoryEvent, ProgramEvent};
 use raft_driver::event::RaftEvent;
 use store::event::StoreEvent;
 
@@ -38,6 +38,7 @@ macro_rules! hears {
     };
 }
 
+mod client_history;
 mod configs;
 mod flow;
 mod glossary;
@@ -70,6 +71,7 @@ cfg_if! {
         mod commit_monotonic;
         mod commits_never_lost;
         mod config_agreed;
+        mod consistent;
         mod consumer_below_high_watermark;
         mod converged;
         mod deleted_stays_deleted;
@@ -137,6 +139,7 @@ cfg_if! {
         mod table_loaded;
         mod tables;
         mod tail_lost;
+        mod test_setup;
         mod threads;
         mod unanswered;
         mod unavailable_once;
@@ -187,6 +190,7 @@ const RECORDS: TypeId = TypeId::of::<RecordEvent>();
 const GROUPS: TypeId = TypeId::of::<GroupEvent>();
 const GRID: TypeId = TypeId::of::<GridEvent>();
 const PROGRAMS: TypeId = TypeId::of::<ProgramEvent>();
+const HISTORY: TypeId = TypeId::of::<HistoryEvent>();
 const STREAMS: TypeId = TypeId::of::<StreamEvent>();
 
 /// Makes a check that takes no argument.

@@ -9,18 +9,24 @@
 //! The search has a budget, spent on small keys first; over it the run is `unknown`. Left out: two keys
 //! of one range, which may be read at different moments here, and versions, which `read_fresh` looks
 //! at. Source: Herlihy and Wing, Linearizability (1990); the search is that of `judge`.
+//!
+//! This file covers the clients of built-in nodes. For clients that talk to programs see `client_history`.
 
 use std::collections::BTreeMap;
 
 use judge::{Action, Datum, Op, Part, Ruling, Status};
 use kernel::check::{Check, Conclusion, Fact, Finding, View};
 use kernel::event::{ClientEvent, KernelEvent, OpEnd};
+use kernel::evidence::Evidence;
 use kernel::registry::CheckWord;
 
-use crate::{always, plain};
+use crate::always;
+use crate::client_history::{ByClient, Level};
 
 pub const WORD: CheckWord =
-    always("some order of the operations on a key explains every answer", plain::<Linearizable>);
+    always("some order of the operations on a key explains every answer", |argument| {
+        ByClient::<Linearizable>::make(argument, Level::Linearizable)
+    });
 
 /// Looks at a list of events that a run may cost: about half a second.
 const BUDGET: u64 = 5_000_000;
@@ -244,6 +250,11 @@ impl Check for Linearizable {
 
     fn conclude(&mut self, view: &View<'_>) -> Conclusion {
         self.judge(BUDGET, |host| view.name(host).to_string())
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        let reads = self.keys.iter().flatten().filter(|told| matches!(told.asked, Asked::Read(_)));
+        Evidence::default().count(reads.count() as u64, "reads linearizable")
     }
 }
 

@@ -14,19 +14,23 @@
 //! good. Where clients have sessions it can come no more once the same client's next command is
 //! acknowledged, but the check knows of clients, not of sessions. Source: Herlihy and Wing,
 //! Linearizability (1990), of which this is the part that a register with versions makes cheap.
+//!
+//! Clients that talk to programs know no versions; their history is checked for linearizability.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kernel::check::{Check, Fact, Finding, View};
 use kernel::event::{ClientEvent, OpEnd};
+use kernel::evidence::Evidence;
 use kernel::registry::CheckWord;
 
-use crate::{always, ends_load, plain};
+use crate::client_history::{ByClient, Level};
+use crate::{always, ends_load};
 
 pub const WORD: CheckWord = always(
     "no read finds less than what was acknowledged, or found by another read, before it was asked \
      for",
-    plain::<ReadFresh>,
+    |argument| ByClient::<ReadFresh>::make(argument, Level::Linearizable),
 );
 
 /// An operation: (client's host, its number).
@@ -89,6 +93,7 @@ impl Key {
 /// What was promised and found, key by key.
 #[derive(Default)]
 struct ReadFresh {
+    reads_checked: u64,
     keys: BTreeMap<String, Key>,
     /// Writes under way: their keys, and whether they delete.
     writes: BTreeMap<Op, (String, bool)>,
@@ -201,6 +206,7 @@ impl Check for ReadFresh {
                 self.learns((fact.host, *op), *end, *version);
             }
             Some(ClientEvent::Read { op, key, found, .. }) => {
+                self.reads_checked += 1;
                 let judged = self.finds((fact.host, *op), key, found.map(|(version, _)| version));
                 return judged.map_err(|text| {
                     let text = format!("op {op} of {} read {key} and {text}", view.name(fact.host));
@@ -210,6 +216,10 @@ impl Check for ReadFresh {
             _ => {}
         }
         Ok(())
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        Evidence::default().count(self.reads_checked, "reads fresh")
     }
 }
 

@@ -24,6 +24,10 @@ struct Unanswered {
 impl Check for Unanswered {
     hears!(PROGRAMS);
 
+    fn hears_whole_run(&self) -> bool {
+        true
+    }
+
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(ProgramEvent::Unanswered { call, program }) = fact.get() {
             self.calls.insert((*call, program.clone()));

@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex};
 
 use host::Host;
 
-use crate::Hears;
 use crate::bell::{Bell, lock};
 use crate::call::{Call, calls};
 use crate::disk::Node;
@@ -16,7 +15,8 @@ use crate::epoll::Epoll;
 use crate::errno::{Errno, INVALID, Outcome};
 use crate::files::{Open, Text};
 use crate::folders::Listing;
-use crate::objects::{Counter, Output, Timer};
+use crate::objects::{Counter, Timer};
+use crate::output::{Listener, Output};
 use crate::queue::{Reader, Writer};
 use crate::signals::Fetched;
 use crate::socket::Socket;
@@ -137,11 +137,12 @@ pub struct Table(Mutex<BTreeMap<i32, Slot>>);
 
 impl Table {
     /// Standard input says nothing; what goes to the other two is printed.
-    pub fn with_output(host: &Host, hears: Option<&Hears>) -> Table {
+    pub fn with_output(host: &Host, listener: Option<&Listener>) -> Table {
         let table = Table::default();
         table.put(Object::Null, libc::O_RDWR);
-        for _ in 0..2 {
-            table.put(Object::Output(Output::new(host.clone(), hears.cloned())), libc::O_RDWR);
+        for is_stdout in [true, false] {
+            let output = Output::new(host.clone(), is_stdout, listener.cloned());
+            table.put(Object::Output(output), libc::O_RDWR);
         }
         table
     }

@@ -27,6 +27,7 @@ mod files;
 mod filter;
 mod folders;
 mod futex;
+mod history;
 mod inet;
 mod inspect;
 mod interfaces;
@@ -41,6 +42,7 @@ mod names;
 mod node;
 mod objects;
 mod os;
+mod output;
 mod page;
 mod path;
 mod poll;
@@ -65,9 +67,11 @@ use host::Members;
 
 pub use command::check as find;
 pub use event::ProgramEvent;
+pub use history::{HistoryEvent, Request};
 pub use inspect::{Gap, Report, inspect};
-pub use machine::run;
+pub use machine::{run, run_with_listener};
 pub use node::{Config, Journal, node};
+pub use output::{Listener, OutputLine};
 
 /// Who hears each line that a program prints; `true`: it needs no telling any more.
 pub type Hears = Arc<dyn Fn(&str) -> bool + Send + Sync>;

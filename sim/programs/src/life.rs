@@ -53,7 +53,8 @@ pub async fn start(machine: &Arc<Machine>) -> io::Result<Arc<Process>> {
         env: program.env.iter().map(text).collect::<io::Result<_>>()?,
     };
     let real = os::spawn(&image, &machine.filter)?;
-    let (id, table) = (machine.number(), Table::with_output(&machine.host, program.hears.as_ref()));
+    let id = machine.number();
+    let table = Table::with_output(&machine.host, machine.listener.as_ref());
     let process = Arc::new(Process::first(id, real, table, machine.chance(id)));
     machine.add(&process);
     *lock(&process.folder) = Arc::new(Listing::of(machine, &program.folder));

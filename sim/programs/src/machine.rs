@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use crate::local::Ports;
 use crate::locks::Locks;
 use crate::maps::Twins;
 use crate::os::Status;
+use crate::output::{Listener, OutputLine};
 use crate::process::{Process, Thread};
 use crate::segments::Segments;
 use crate::signals::Arrival;
@@ -59,6 +60,9 @@ pub struct Machine {
     pub segments: Segments,
     pub fifos: Fifos,
     pub filter: Filter,
+    pub listener: Option<Listener>,
+    /// Whether the first process was still running when the simulator sent it SIGTERM.
+    terminated: AtomicBool,
     /// Calls that nobody answers, and who made them first.
     unanswered: Mutex<BTreeMap<i64, String>>,
     /// All that were started; one that has ended is here until its parent has asked for it.
@@ -86,6 +90,37 @@ impl Drop for Boot {
 /// Runs a program and what it starts until all of it has ended; the exit code is the first process's, with
 /// 128 more than the signal if one ended it.
 pub async fn run(host: Host, program: Program) -> io::Result<i32> {
+    let listener = program
+        .hears
+        .clone()
+        .map(|hears| Arc::new(move |line: OutputLine<'_>| hears(line.text)) as Listener);
+    Ok(supervise(host, program, listener).await?.code)
+}
+
+/// Like [`run`], with a listener that takes the place of [`Program::hears`].
+pub async fn run_with_listener(
+    host: Host,
+    program: Program,
+    listener: Listener,
+) -> io::Result<i32> {
+    Ok(supervise(host, program, Some(listener)).await?.code)
+}
+
+/// How a program's first process ended.
+pub struct Exit {
+    /// The exit code, or 128 plus the signal.
+    pub code: i32,
+    /// The signal that killed it.
+    pub signal: Option<i32>,
+    /// Whether the simulator had sent it SIGTERM.
+    pub terminated: bool,
+}
+
+pub async fn supervise(
+    host: Host,
+    program: Program,
+    listener: Option<Listener>,
+) -> io::Result<Exit> {
     let disk = Disk::mount(&host, &program).await?;
     let machine = Arc::new(Machine {
         disk,
@@ -97,6 +132,8 @@ pub async fn run(host: Host, program: Program) -> io::Result<i32> {
         segments: Segments::default(),
         fifos: Fifos::default(),
         filter: Filter::new(),
+        listener,
+        terminated: AtomicBool::new(false),
         unanswered: Mutex::default(),
         processes: Mutex::default(),
         next: AtomicU32::new(FIRST),
@@ -113,7 +150,9 @@ pub async fn run(host: Host, program: Program) -> io::Result<i32> {
     machine.live(&main).await?;
     drop(boot);
     let ending = lock(&main.ended).unwrap_or_default();
-    Ok(if ending & 0x7f == 0 { ending >> 8 } else { 128 + (ending & 0x7f) })
+    let signal = Some(ending & 0x7f).filter(|signal| *signal != 0);
+    let code = signal.map_or(ending >> 8, |signal| 128 + signal);
+    Ok(Exit { code, signal, terminated: machine.terminated.load(Ordering::Relaxed) })
 }
 
 fn table() -> Vec<Option<&'static Entry>> {
@@ -180,9 +219,12 @@ impl Machine {
         }
     }
 
-    /// A service lives while any of its processes does, a client's command as long as its first one.
+    /// A client's command ends with its first process, and so does a service whose first process fails. After
+    /// an exit with 0, as in daemonizing, or during a shutdown, a service lives while any process does.
     fn is_over(&self, main: &Process) -> bool {
-        main.has_ended() && (self.program.ends_with_first || self.turns.threads().is_empty())
+        let Some(ending) = *lock(&main.ended) else { return false };
+        let failed = ending != 0 && !self.terminated.load(Ordering::Relaxed);
+        failed || self.program.ends_with_first || self.turns.threads().is_empty()
     }
 
     /// Ends the host's programs once it is to stop, as a container does: the first one is asked, then those
@@ -196,6 +238,7 @@ impl Machine {
             signals::post(self, process, libc::SIGTERM, info);
         };
         if !main.has_ended() {
+            self.terminated.store(true, Ordering::Relaxed);
             ask(main);
         }
         while !main.has_ended() && any_until(&clock, vec![main.released.clone()], Some(until)).await

@@ -4,14 +4,15 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use host::settings::Text;
 use host::{Host, Members};
 
 use crate::bell::lock;
-use crate::{Program, command, run};
+use crate::machine::{Exit, supervise};
+use crate::{OutputLine, Program, ProgramEvent, command};
 
 host::settings! {
     /// What a sync of a file promises about names.
@@ -34,8 +35,8 @@ host::settings! {
         processors: u64 = "2", "1..64";
         /// Where a program starts; a folder of its host's disk.
         folder: Text = "/data";
-        /// A folder of this machine whose files lie on each host's disk at first: `DIR/etc/x.conf` as
-        /// `/etc/x.conf`.
+        /// Files that are on each host's disk at first. A directory of this machine is copied to the root:
+        /// `DIR/etc/x.conf` becomes `/etc/x.conf`. Or `SOURCE:/DESTINATION`, with spaces between several.
         files: Text = "";
         /// What the program finds in its environment: `NAME=value`, with spaces between several.
         env: Text = "";
@@ -49,6 +50,7 @@ impl Config {
         for line in [&config.run.0, &config.others.0].into_iter().filter(|line| !line.is_empty()) {
             command::check(line)?;
         }
+        file_mappings(&config.files.0)?;
         if config.folder.0.starts_with('/') {
             Ok(())
         } else {
@@ -57,38 +59,84 @@ impl Config {
     }
 }
 
-/// Runs the command until it ends. An exit code other than 0 is an error.
+/// Runs the command until it ends. An exit code other than 0 is an error, unless the host was asked to stop.
 pub async fn node(host: Host, config: Config, members: Members) -> io::Result<()> {
+    let last_line = Arc::new(Mutex::new(String::new()));
+    let remembered = last_line.clone();
+    let listener = Arc::new(move |line: OutputLine<'_>| {
+        if !line.text.is_empty() {
+            *lock(&remembered) = line.text.chars().take(QUOTED_CHARS_MAX).collect();
+        }
+        false
+    });
+    let exit = match program(&host, &config, &members) {
+        Ok(program) => supervise(host.clone(), program, Some(listener)).await,
+        Err(error) => Err(error),
+    };
+    let exit = exit.inspect_err(|why| host.emit(ProgramEvent::Stuck { why: why.to_string() }))?;
+    if is_clean(&exit) {
+        return Ok(());
+    }
+    host.emit(ProgramEvent::Ended { code: exit.code });
+    let last_line = lock(&last_line);
+    let quote = if last_line.is_empty() { String::new() } else { format!(": {last_line}") };
+    Err(io::Error::other(format!("the program exited with {}{quote}", exit.code)))
+}
+
+/// How much of a program's last line an error quotes.
+const QUOTED_CHARS_MAX: usize = 300;
+
+/// Whether an exit is no failure. After SIGTERM any exit code is fine (lighttpd exits with 1), and so is the
+/// SIGKILL that follows it; a crash during the shutdown is still a crash.
+fn is_clean(exit: &Exit) -> bool {
+    let obeyed = matches!(exit.signal, None | Some(libc::SIGTERM | libc::SIGKILL));
+    exit.code == 0 || (exit.terminated && obeyed)
+}
+
+/// What runs on this host.
+fn program(host: &Host, config: &Config, members: &Members) -> io::Result<Program> {
     let line = match members.me {
         1 => &config.run.0,
         _ if config.others.0.is_empty() => &config.run.0,
         _ => &config.others.0,
     };
-    let mut program = Program::new(line, host.name(), &members).map_err(io::Error::other)?;
+    let mut program = Program::new(line, host.name(), members).map_err(io::Error::other)?;
     program.journal = config.journal;
-    (program.cores, program.folder) = (config.processors, config.folder.0.clone());
-    let last = Arc::new(Mutex::new(String::new()));
-    let hears = last.clone();
-    program.hears = Some(Arc::new(move |line: &str| {
-        *lock(&hears) = line.to_string();
-        false
-    }));
-    program.env.extend(shlex::split(&config.env.0).unwrap_or_default());
-    if !config.files.0.is_empty() {
-        collect(Path::new(&config.files.0), "", &mut program.files)?;
+    program.cores = config.processors;
+    program.folder.clone_from(&config.folder.0);
+    for variable in shlex::split(&config.env.0).unwrap_or_default() {
+        // getenv returns the first match, so a default of the same name has to go.
+        let name = variable.split('=').next();
+        program.env.retain(|default| default.split('=').next() != name);
+        program.env.push(variable);
     }
-    match run(host, program).await? {
-        0 | TERMINATED => Ok(()),
-        code => {
-            let last = lock(&last).clone();
-            let told = if last.is_empty() { String::new() } else { format!(": {last}") };
-            Err(io::Error::other(format!("the program ended with {code}{told}")))
+    for (source, destination) in file_mappings(&config.files.0).map_err(io::Error::other)? {
+        if source.is_dir() {
+            collect(&source, destination.trim_end_matches('/'), &mut program.files)?;
+        } else {
+            program.files.insert(destination, std::fs::read(&source)?);
         }
     }
+    Ok(program)
 }
 
-/// The code of a program that was asked to stop and has nothing to do before.
-const TERMINATED: i32 = 128 + libc::SIGTERM;
+/// The setting `files` as pairs of a path on this machine and a path on the simulated disk.
+fn file_mappings(files: &str) -> Result<Vec<(PathBuf, String)>, String> {
+    if Path::new(files).is_dir() {
+        return Ok(vec![(files.into(), "/".to_string())]);
+    }
+    let mapping = |word: String| {
+        let Some((source, destination)) = word.rsplit_once(":/") else {
+            return Err(format!("files: `{word}` is neither a directory nor SOURCE:/DESTINATION"));
+        };
+        if !Path::new(source).exists() {
+            return Err(format!("files: `{source}` does not exist"));
+        }
+        Ok((source.into(), format!("/{destination}")))
+    };
+    let words = shlex::split(files).ok_or("files: a quotation mark is missing")?;
+    words.into_iter().map(mapping).collect()
+}
 
 /// The files below a folder, by their paths from there.
 fn collect(folder: &Path, below: &str, files: &mut BTreeMap<String, Vec<u8>>) -> io::Result<()> {

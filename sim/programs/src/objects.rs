@@ -1,20 +1,15 @@
-//! Small things that a descriptor can stand for: counters (`eventfd`), timers (`timerfd`) and the place
-//! where a program prints. Each is pure state; who waits for it waits for its bell. Left out: clocks that a
-//! timer follows when they are set.
+//! Small things that a descriptor can stand for: counters (`eventfd`) and timers (`timerfd`).
+//! Each is pure state; a thread that waits for one waits for its bell.
+//! Not modelled: timers that follow a clock when it is set.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use host::{Host, Mono};
 
-use crate::Hears;
 use crate::alarm::{Alarm, Times};
 use crate::bell::{Bell, lock};
 use crate::errno::{AGAIN, Outcome};
-use crate::event::ProgramEvent;
-
-/// A line longer than this is printed in pieces.
-const LINE: usize = 1 << 16;
 
 /// `eventfd`.
 #[derive(Default)]
@@ -109,48 +104,5 @@ impl Timer {
     pub fn ready(&self) -> u32 {
         let now = self.host.clock().now();
         if lock(&self.set).next.is_some_and(|next| next <= now) { libc::EPOLLIN as u32 } else { 0 }
-    }
-}
-
-/// Where a program prints: each line is a fact of its host. What it has not ended counts when the last who
-/// could go on with it is gone.
-pub struct Output {
-    line: Mutex<Vec<u8>>,
-    host: Host,
-    hears: Option<Hears>,
-}
-
-impl Output {
-    pub fn new(host: Host, hears: Option<Hears>) -> Output {
-        Output { line: Mutex::default(), host, hears }
-    }
-
-    pub fn print(&self, data: &[u8]) {
-        for part in data.split_inclusive(|byte| *byte == b'\n') {
-            let whole = {
-                let mut line = lock(&self.line);
-                line.extend_from_slice(part);
-                part.ends_with(b"\n") || line.len() >= LINE
-            };
-            if whole {
-                self.tell();
-            }
-        }
-    }
-
-    fn tell(&self) {
-        let line = std::mem::take(&mut *lock(&self.line));
-        let text = String::from_utf8_lossy(&line).trim_end().to_string();
-        if !self.hears.as_ref().is_some_and(|hears| hears(&text)) && !text.is_empty() {
-            self.host.emit(ProgramEvent::Printed { text });
-        }
-    }
-}
-
-impl Drop for Output {
-    fn drop(&mut self) {
-        if !lock(&self.line).is_empty() {
-            self.tell();
-        }
     }
 }

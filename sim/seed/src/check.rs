@@ -324,6 +324,8 @@ pub struct CheckSettings {
     pub consistency: Option<String>,
     /// `check.final_fault`.
     pub final_fault: FinalFault,
+    /// Whether the scenario names no check, and has its node's defaults.
+    pub is_default: bool,
 }
 
 /// A claim at work on one run.

@@ -337,7 +337,12 @@ impl History {
         let view = View { world, roles: &self.roles };
         let mut all = Evidence::default();
         for (index, watch) in self.watches.iter().enumerate() {
-            let evidence = watch.check.evidence(&view);
+            let mut evidence = watch.check.evidence(&view);
+            if watch.failed || watch.overdue {
+                // It has stopped observing, so what it has not seen means nothing.
+                evidence.gaps.clear();
+                evidence.mistake = None;
+            }
             let blamed = evidence.operations.iter().find(|operation| operation.blamed);
             let violation = self.violations.iter_mut().find(|v| v.check == watch.word);
             if let Some((operation, violation)) = blamed.zip(violation) {

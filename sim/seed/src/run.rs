@@ -136,7 +136,7 @@ pub fn examine(
     outcome.verdict = Verdict::Vacuous;
     outcome.class = None;
     outcome.violations.clear();
-    outcome.undecided.clear();
+    outcome.undecided = vec![mistake.text.clone()];
     evidence.operations.clear();
     evidence.mistake = Some(mistake);
     Ok(examined)

@@ -50,6 +50,9 @@ pub(super) fn judge(
         undecided
             .push(format!("{acks} operations were acknowledged; min_acks asks for {min_acks}"));
     }
+    // A mistake in the setup is reported only once a run without faults has confirmed it.
+    let confirmed = evidence.mistake.iter().filter(|mistake| mistake.kind != MistakeKind::Setup);
+    undecided.extend(confirmed.map(|mistake| mistake.text.clone()));
     undecided.extend(evidence.gaps.iter().cloned());
     let seen = world.moments.seen();
     let moments = seen.map(|(at, host, word)| (at, world.hosts[host].name.clone(), word)).collect();
@@ -126,9 +129,7 @@ fn evidence(
     }
     evidence.mistake = evidence.mistake.filter(|mistake| match mistake.kind {
         MistakeKind::ClientOutput => true,
-        MistakeKind::Setup => {
-            is_whole && (report.completed || report.class.is_some() || world.stop)
-        }
+        MistakeKind::Setup => is_whole && (report.completed || report.class.is_some()),
         MistakeKind::NoReadBack => report.completed,
     });
     evidence

@@ -53,11 +53,12 @@ fn check_settings(values: &[Effective]) -> CheckSettings {
         FinalFaultWord::Nothing => FinalFault::None,
     };
     let text = |key| setting(values, key).map(|Text(text)| text).filter(|t| !t.is_empty());
-    CheckSettings {
-        model: text("check.model"),
-        consistency: text("check.consistency"),
-        final_fault,
-    }
+    let model = text("check.model");
+    let consistency = text("check.consistency");
+    let is_promise =
+        |value: &Effective| value.key == "check.always" && value.origin.starts_with("default");
+    let is_default = consistency.is_none() && values.iter().any(is_promise);
+    CheckSettings { model, consistency, final_fault, is_default }
 }
 
 /// The share by which a seed may lengthen the load.

@@ -1,0 +1,138 @@
+//! The history of clients that talk to programs, collected from [`HistoryEvent`]s. `prepare` turns it into
+//! the events that `judge` reads, `check` asks `judge` for a verdict, and `explain` states a violation in the
+//! clients' own terms.
+
+mod check;
+mod explain;
+mod prepare;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use judge::Datum;
+use judge::recorded::Kind;
+use kernel::Time;
+use programs::{HistoryEvent, Request};
+
+pub(crate) use check::{ByClient, HistoryCheck, Level};
+
+/// A position in the history.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Instant {
+    /// The number of the event. It orders events that have the same virtual time.
+    sequence: u64,
+    at_ns: Time,
+}
+
+/// One run of a client's command.
+#[derive(Clone, Copy, Debug)]
+struct Run {
+    host: usize,
+    started: Instant,
+    is_final: bool,
+    /// `None` if it was killed.
+    exit_code: Option<i32>,
+}
+
+#[derive(Clone, Debug)]
+struct Operation {
+    /// An index into the history's runs.
+    run: usize,
+    request: Arc<Request>,
+    /// `Info` while it is open.
+    kind: Kind,
+    output: Datum,
+    invoked: Instant,
+    completed: Option<Instant>,
+    /// Whether it was reported only on completion. Then `invoked` is the start of its run.
+    is_backdated: bool,
+}
+
+impl Operation {
+    /// Whether it certainly took effect before `later` did.
+    fn precedes(&self, later: &Operation) -> bool {
+        let Some(completed) = self.completed.filter(|_| self.kind == Kind::Ok) else {
+            return false;
+        };
+        let same_chain = self.chain().is_some() && self.chain() == later.chain();
+        completed < later.invoked || (same_chain && Some(completed) < later.completed)
+    }
+
+    /// Backdated operations of one process on one key took effect in the order in which they were printed.
+    fn chain(&self) -> Option<(usize, &str, &Option<Datum>)> {
+        self.is_backdated.then(|| (self.run, self.request.process.as_str(), &self.request.key))
+    }
+}
+
+/// Everything that the clients reported.
+#[derive(Default)]
+pub(crate) struct ClientHistory {
+    events: u64,
+    runs: Vec<Run>,
+    /// Each host's latest run.
+    current_run: BTreeMap<usize, usize>,
+    operations: Vec<Operation>,
+    /// Open operations by host and id.
+    open: BTreeMap<(usize, u64), usize>,
+    /// Whether a line was rejected. The history is incomplete then, and cannot be judged.
+    is_incomplete: bool,
+}
+
+impl ClientHistory {
+    /// Whether this host's client reports its history through [`HistoryEvent`]s.
+    pub(crate) fn has_client(&self, host: usize) -> bool {
+        self.current_run.contains_key(&host)
+    }
+
+    pub(crate) fn record(&mut self, host: usize, at_ns: Time, event: &HistoryEvent) {
+        self.events += 1;
+        let now = Instant { sequence: self.events, at_ns };
+        if let HistoryEvent::RunStarted { is_final } = event {
+            self.current_run.insert(host, self.runs.len());
+            self.runs.push(Run { host, started: now, is_final: *is_final, exit_code: None });
+        }
+        let Some(&run) = self.current_run.get(&host) else { return };
+        let open = |request: &Arc<Request>| Operation {
+            run,
+            request: request.clone(),
+            kind: Kind::Info,
+            output: Datum::Absent,
+            invoked: now,
+            completed: None,
+            is_backdated: false,
+        };
+        match event {
+            HistoryEvent::RunExited { code } => self.runs[run].exit_code = Some(*code),
+            HistoryEvent::Invoked { id, request } => {
+                self.open.insert((host, *id), self.operations.len());
+                self.operations.push(open(request));
+            }
+            HistoryEvent::Completed { id, kind, output, .. } => {
+                let Some(index) = self.open.remove(&(host, *id)) else { return };
+                let operation = &mut self.operations[index];
+                operation.kind = *kind;
+                operation.output = output.clone();
+                operation.completed = Some(now);
+            }
+            HistoryEvent::Reported { request, kind, output } => self.operations.push(Operation {
+                kind: *kind,
+                output: output.clone(),
+                invoked: self.runs[run].started,
+                completed: Some(now),
+                is_backdated: true,
+                ..open(request)
+            }),
+            HistoryEvent::Rejected { .. } => self.is_incomplete = true,
+            _ => {}
+        }
+    }
+
+    /// The history as it is judged, one map of EDN for each event, with the time of each.
+    pub(crate) fn edn(&self) -> Vec<(Time, String)> {
+        let entries = self.prepare().entries;
+        entries.iter().map(|(_, entry)| (entry.time_ns.unwrap_or_default(), entry.edn())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,303 @@
+//! The check of a [`ClientHistory`]: it hands the history to `judge` when the run is over, and turns the
+//! report into a conclusion and evidence. `acked_durable`, `linearizable`, `read_fresh` and `consistent` all
+//! use it for clients that talk to programs; they differ in their [`Level`].
+
+use judge::Ruling;
+use judge::recorded::{Consistency, Dialect, Model, Options, Recording, Report};
+use kernel::check::{Check, CheckSettings, Conclusion, Excused, Fact, Finding, View};
+use kernel::event::ClientEvent;
+use kernel::evidence::{Evidence, MistakeKind};
+use programs::HistoryEvent;
+
+use super::ClientHistory;
+use super::explain::{Explanation, Narrator, hint};
+use super::prepare::Prepared;
+
+/// The search steps that one history may cost: a few seconds.
+const BUDGET: u64 = 50_000_000;
+
+/// What the history has to satisfy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Level {
+    /// The final reads reflect every acknowledged write.
+    Durable,
+    /// Linearizability; of transactions, strict serializability.
+    Linearizable,
+    /// `check.consistency`, or else what the model is usually checked for.
+    Configured(Option<Consistency>),
+}
+
+impl Level {
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Level::Durable => "durable",
+            Level::Linearizable => "linearizable",
+            Level::Configured(consistency) => consistency.map_or("valid", Consistency::word),
+        }
+    }
+
+    fn consistency(self) -> Option<Consistency> {
+        match self {
+            Level::Durable => Some(Consistency::Durable),
+            Level::Linearizable => Some(Consistency::Linearizable),
+            Level::Configured(consistency) => consistency,
+        }
+    }
+}
+
+pub(crate) struct HistoryCheck {
+    pub(super) history: ClientHistory,
+    level: Level,
+    model: Option<Model>,
+    /// Whether the scenario has this check only as its node's default.
+    is_default: bool,
+    /// The first key that a built-in client gave up reading back, and its host.
+    unreadable: Option<(usize, String)>,
+    pub(super) evidence: Evidence,
+}
+
+impl HistoryCheck {
+    pub(crate) fn new(level: Level) -> HistoryCheck {
+        HistoryCheck {
+            history: ClientHistory::default(),
+            level,
+            model: None,
+            is_default: false,
+            unreadable: None,
+            evidence: Evidence::default(),
+        }
+    }
+
+    fn report(&self, prepared: &Prepared) -> Result<Report, String> {
+        let mut recording = Recording::new(Dialect::Edn);
+        prepared.entries.iter().try_for_each(|(_, entry)| recording.push(entry.clone()))?;
+        let mut options = Options::default();
+        options.model = self.model;
+        options.consistency = self.level.consistency();
+        options.budget = BUDGET;
+        recording.judge(&options).or_else(|why| {
+            // Kafka's model has its own anomalies in the place of linearizability.
+            options.consistency = None;
+            let usual =
+                recording.judge(&options).ok().filter(|_| self.level == Level::Linearizable);
+            usual.filter(|report| report.model == Model::Kafka).ok_or(why)
+        })
+    }
+
+    /// Judges the history and fills in the evidence. `is_overdue`: the cluster never came back.
+    pub(super) fn judge(
+        &mut self,
+        host_name: &dyn Fn(usize) -> String,
+        is_overdue: bool,
+    ) -> Conclusion {
+        if self.history.is_incomplete || self.history.operations.is_empty() {
+            return Conclusion::Holds;
+        }
+        let prepared = self.history.prepare();
+        let report = match self.report(&prepared) {
+            Ok(report) => report,
+            Err(why) => {
+                let text = format!("the clients' history cannot be judged: {why}");
+                self.evidence = Evidence::default().mistake(MistakeKind::ClientOutput, text);
+                return Conclusion::Holds;
+            }
+        };
+        let narrator = Narrator { history: &self.history, prepared: &prepared, host_name };
+        let mut evidence = self.counts(&report, &prepared);
+        let unread = report.counts.first_unread.and_then(|index| narrator.operation_at(index));
+        let explanation = match (&report.violation, unread, &self.unreadable) {
+            (Some(violation), ..) => Some(narrator.explain(self.level, &report, violation)),
+            (None, Some(write), Some((host, key))) if !is_overdue => {
+                let text = format!(
+                    "acknowledged writes cannot be read after the final fault; {} gave up on {key:?}, and \
+                     {} was acknowledged",
+                    host_name(*host),
+                    narrator.phrase(write)
+                );
+                Some(Explanation { text, hosts: vec![*host], operations: Vec::new() })
+            }
+            _ => None,
+        };
+        let conclusion = if let Some(Explanation { text, hosts, operations }) = explanation {
+            evidence.operations = operations;
+            Conclusion::Violated(Finding { hosts, text })
+        } else if let Some(write) = unread {
+            evidence =
+                evidence.mistake(MistakeKind::NoReadBack, never_read(&narrator, &report, write));
+            Conclusion::Holds
+        } else {
+            undecided(&narrator, &report).map_or(Conclusion::Holds, Conclusion::Undecided)
+        };
+        self.evidence = evidence;
+        conclusion
+    }
+
+    fn counts(&self, report: &Report, prepared: &Prepared) -> Evidence {
+        let counts = &report.counts;
+        let mut evidence =
+            Evidence::default().count(counts.writes_acknowledged, "writes acknowledged");
+        evidence = match self.level {
+            Level::Durable => evidence.count(counts.writes_read_back, "read back"),
+            _ if report.verdict == "linearizable" => {
+                evidence.count(counts.reads, "reads linearizable")
+            }
+            _ => evidence.count(counts.reads, "reads consistent"),
+        };
+        if prepared.excused > 0 {
+            let what = "unreported values excused by failed client runs";
+            evidence = evidence.count(prepared.excused as u64, what);
+        }
+        let observes = |f: &str| matches!(f, "cas" | "acquire");
+        let has_observed =
+            counts.reads > 0 || prepared.operations.iter().any(|op| observes(&op.request.f));
+        if self.is_default {
+            evidence
+        } else if counts.writes_acknowledged == 0 {
+            evidence.gap("no write was acknowledged, so there was nothing to check")
+        } else if self.level != Level::Durable && !has_observed {
+            let level = self.level.word();
+            evidence
+                .gap(format!("no client read a key that was written, so any history is {level}"))
+        } else {
+            evidence
+        }
+    }
+}
+
+fn never_read(narrator: &Narrator<'_>, report: &Report, write: usize) -> String {
+    let counts = &report.counts;
+    format!(
+        "{} of {} acknowledged writes were never read back, first {}; with WAVETANK_PHASE=after a client \
+         must print a read of every key that was written, with null if the key is missing",
+        counts.writes_acknowledged.saturating_sub(counts.writes_read_back),
+        counts.writes_acknowledged,
+        narrator.phrase(write)
+    )
+}
+
+/// Why a history without a violation is no pass either.
+fn undecided(narrator: &Narrator<'_>, report: &Report) -> Option<String> {
+    let prepared = narrator.prepared;
+    if let Some((read, failed_runs)) = prepared.unexcused {
+        return Some(format!(
+            "{} values were read that no client reported writing, and {failed_runs} failed or killed client \
+             runs cannot account for {}{}; print an \"invoke\" line before each request, and flush stdout",
+            prepared.excused,
+            narrator.phrase(read),
+            hint(&prepared.operations[read].output)
+        ));
+    }
+    let checked_something = report.counts.writes_acknowledged + report.counts.reads > 0;
+    (report.ruling == Ruling::Unknown && checked_something).then(|| {
+        format!(
+            "the history of {} operations could not be decided ({}); use more keys, fewer concurrent \
+             clients, or values that are each written once",
+            prepared.operations.len(),
+            report.notes.join("; ")
+        )
+    })
+}
+
+/// Looks a setting's value up among `judge`'s names.
+fn named<T: Copy>(all: &[(&str, T)], key: &str, word: Option<&str>) -> Result<Option<T>, String> {
+    let Some(word) = word else { return Ok(None) };
+    let words: Vec<&str> = all.iter().map(|(word, _)| *word).collect();
+    let found = all.iter().find(|(known, _)| *known == word).map(|(_, value)| Some(*value));
+    found.ok_or_else(|| format!("there is no {key} `{word}`; choose one of {}", words.join(", ")))
+}
+
+impl Check for HistoryCheck {
+    hears!(CLIENTS, HISTORY);
+
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+        self.model = named(Model::ALL, "model", settings.model.as_deref())?;
+        self.is_default = settings.is_default;
+        if let Level::Configured(consistency) = &mut self.level {
+            *consistency = named(Consistency::ALL, "consistency", settings.consistency.as_deref())?;
+            if *consistency == Some(Consistency::Durable) {
+                return Err(
+                    "durability is the check `acked_durable`; add it to `always`".to_string()
+                );
+            }
+        }
+        // An empty history shows whether the model has this consistency.
+        self.model.map_or(Ok(()), |_| self.report(&self.history.prepare()).map(drop))
+    }
+
+    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+        if let Some(event) = fact.get::<HistoryEvent>() {
+            self.history.record(fact.host, fact.at, event);
+        } else if let Some(ClientEvent::ReadBackFailed { key, .. }) = fact.get() {
+            self.unreadable.get_or_insert_with(|| (fact.host, key.clone()));
+        }
+        Ok(())
+    }
+
+    fn conclude(&mut self, view: &View<'_>) -> Conclusion {
+        self.judge(&|host| view.name(host).to_string(), view.overdue())
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        let evidence = self.evidence.clone();
+        if matches!(self.level, Level::Configured(_)) && self.history.operations.is_empty() {
+            return evidence
+                .gap("`consistent` checks the operations that clients print, and there were none");
+        }
+        evidence
+    }
+}
+
+/// One check word for two kinds of clients. Clients of built-in nodes know the version of each value, and
+/// `versioned` checks them as the run goes. The history of the other clients goes to `judge`.
+pub(crate) struct ByClient<V> {
+    versioned: V,
+    judged: HistoryCheck,
+}
+
+impl<V: Check + Default + 'static> ByClient<V> {
+    /// Makes the check, which takes no argument.
+    pub(crate) fn make(argument: Option<&str>, level: Level) -> Result<Box<dyn Check>, String> {
+        crate::none(argument)?;
+        Ok(Box::new(ByClient { versioned: V::default(), judged: HistoryCheck::new(level) }))
+    }
+}
+
+impl<V: Check> Check for ByClient<V> {
+    hears!(KERNEL, CLIENTS, HISTORY);
+
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+        self.judged.configure(settings)
+    }
+
+    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+        if self.judged.history.has_client(fact.host) || fact.get::<HistoryEvent>().is_some() {
+            self.judged.observe(fact, view)
+        } else {
+            self.versioned.observe(fact, view)
+        }
+    }
+
+    fn conclude(&mut self, view: &View<'_>) -> Conclusion {
+        match (self.judged.conclude(view), self.versioned.conclude(view)) {
+            (violated @ Conclusion::Violated(_), _) | (_, violated @ Conclusion::Violated(_)) => {
+                violated
+            }
+            (Conclusion::Holds, other) | (other, _) => other,
+        }
+    }
+
+    fn evidence(&self, view: &View<'_>) -> Evidence {
+        if self.judged.history.runs.is_empty() {
+            return self.versioned.evidence(view);
+        }
+        self.judged.evidence(view)
+    }
+
+    fn reads_back(&self) -> bool {
+        self.versioned.reads_back()
+    }
+
+    fn excused(&self) -> Option<Excused> {
+        self.versioned.excused()
+    }
+}

@@ -1,0 +1,203 @@
+//! The history of clients that talk to programs: their operations, with the clients' own keys and values.
+//! Workloads record these events, and checks hand them to `judge`. An event's virtual time is the time at
+//! which the client printed the line.
+
+use std::sync::Arc;
+
+use host::{Event, Facts, Weight};
+use judge::Datum;
+use judge::recorded::{Kind, brief};
+
+/// What a client asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Request {
+    /// The client's own name for the thread that asked; empty if it gave none.
+    pub process: String,
+    /// The function: `read`, `write`, `cas`, `add`, `txn` and so on.
+    pub f: String,
+    /// The key, if the client named one.
+    pub key: Option<Datum>,
+    /// The argument.
+    pub input: Datum,
+}
+
+impl Request {
+    /// A request by an unnamed process.
+    pub fn new(f: &str, key: Option<Datum>, input: Datum) -> Request {
+        Request { process: String::new(), f: f.to_string(), key, input }
+    }
+
+    /// Whether it only observes or consumes what was written.
+    pub fn is_read(&self) -> bool {
+        let is_read_step = |step: &Datum| match step {
+            Datum::List(parts) => parts.first().is_some_and(|f| {
+                matches!(f.to_string().trim_matches(['"', ':']), "r" | "read" | "poll")
+            }),
+            _ => false,
+        };
+        match (self.f.as_str(), &self.input) {
+            ("read" | "get" | "range" | "scan" | "poll" | "dequeue" | "drain", _) => true,
+            ("assign" | "subscribe", _) => true,
+            ("txn", Datum::List(steps)) => steps.iter().all(is_read_step),
+            _ => false,
+        }
+    }
+
+    /// The request in the client's terms: `write "k" = 1`.
+    pub fn describe(&self) -> String {
+        let f = &self.f;
+        match (&self.key, &self.input) {
+            (Some(key), Datum::Absent) => format!("{f} {}", show(key)),
+            (Some(key), input) if matches!(f.as_str(), "write" | "put") => {
+                format!("{f} {} = {}", show(key), show(input))
+            }
+            (Some(key), input) => format!("{f} {} {}", show(key), show(input)),
+            (None, Datum::Absent) => f.clone(),
+            (None, input) => format!("{f} {}", show(input)),
+        }
+    }
+
+    /// The request with its result: `read "k" -> 1`.
+    pub fn describe_result(&self, kind: Kind, output: &Datum) -> String {
+        let request = self.describe();
+        let has_result = *output != self.input && *output != Datum::Absent;
+        match kind {
+            Kind::Ok if self.is_read() || has_result => format!("{request} -> {}", show(output)),
+            Kind::Ok | Kind::Invoke => request,
+            Kind::Fail => format!("{request} (failed)"),
+            Kind::Info => format!("{request} (outcome unknown)"),
+        }
+    }
+}
+
+fn show(value: &Datum) -> String {
+    if *value == Datum::Absent { "null".to_string() } else { brief(value) }
+}
+
+/// An event in a client's history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HistoryEvent {
+    /// The client starts its command, or a built-in client starts a phase.
+    RunStarted {
+        /// Whether it reads back after the final fault.
+        is_final: bool,
+    },
+    /// That run has ended by itself. A run without this event was killed.
+    RunExited {
+        /// Its exit code.
+        code: i32,
+    },
+    /// An operation begins.
+    Invoked {
+        /// Unique among the host's open operations.
+        id: u64,
+        /// What was asked.
+        request: Arc<Request>,
+    },
+    /// An operation ends.
+    Completed {
+        /// The `id` of its invocation.
+        id: u64,
+        /// What was asked.
+        request: Arc<Request>,
+        /// `Ok`, `Fail` or `Info`.
+        kind: Kind,
+        /// The result.
+        output: Datum,
+    },
+    /// An operation was reported after the fact. It may have begun at any time since the run started.
+    Reported {
+        /// What was asked.
+        request: Arc<Request>,
+        /// `Ok`, `Fail` or `Info`.
+        kind: Kind,
+        /// The result.
+        output: Datum,
+    },
+    /// A line looks like an operation and cannot be used as one.
+    Rejected {
+        /// The line.
+        line: String,
+        /// What is wrong, and what was expected.
+        why: String,
+    },
+}
+
+impl HistoryEvent {
+    /// The words that a trigger can wait for.
+    pub const WORDS: &'static [&'static str] = &[
+        "client_started",
+        "client_exited",
+        "client_invoked",
+        "client_completed",
+        "client_line_rejected",
+    ];
+}
+
+impl Event for HistoryEvent {
+    fn source(&self) -> &'static str {
+        "history"
+    }
+
+    fn word(&self) -> &'static str {
+        match self {
+            HistoryEvent::RunStarted { .. } => "client_started",
+            HistoryEvent::RunExited { .. } => "client_exited",
+            HistoryEvent::Invoked { .. } => "client_invoked",
+            HistoryEvent::Completed { .. } | HistoryEvent::Reported { .. } => "client_completed",
+            HistoryEvent::Rejected { .. } => "client_line_rejected",
+        }
+    }
+
+    fn text(&self) -> String {
+        match self {
+            HistoryEvent::RunStarted { is_final: false } => "starts its load".to_string(),
+            HistoryEvent::RunStarted { is_final: true } => "starts to read back".to_string(),
+            HistoryEvent::RunExited { code } => format!("exits with {code}"),
+            HistoryEvent::Invoked { request, .. } => format!("invokes {}", request.describe()),
+            HistoryEvent::Completed { request, kind, output, .. }
+            | HistoryEvent::Reported { request, kind, output } => {
+                format!("completes {}", request.describe_result(*kind, output))
+            }
+            HistoryEvent::Rejected { why, .. } => format!("prints an unusable operation: {why}"),
+        }
+    }
+
+    fn facts(&self, facts: &mut Facts<'_>) {
+        let note = |facts: &mut Facts<'_>, request: &Request| {
+            let key = request.key.as_ref().map(Datum::to_string).unwrap_or_default();
+            facts.word(&request.process).word(&request.f).word(&key);
+            facts.word(&request.input.to_string());
+        };
+        match self {
+            HistoryEvent::RunStarted { is_final } => facts.num(u64::from(*is_final)),
+            HistoryEvent::RunExited { code } => facts.num(*code as u64),
+            HistoryEvent::Invoked { id, request } => {
+                note(facts, request);
+                facts.num(*id)
+            }
+            HistoryEvent::Completed { id, kind, output, .. } => {
+                facts.num(*id).word(kind.word()).word(&output.to_string())
+            }
+            HistoryEvent::Reported { request, kind, output } => {
+                note(facts, request);
+                facts.word(kind.word()).word(&output.to_string())
+            }
+            HistoryEvent::Rejected { line, .. } => facts.word(line),
+        };
+    }
+
+    fn weight(&self) -> Weight {
+        match self {
+            HistoryEvent::RunStarted { .. } | HistoryEvent::RunExited { .. } => Weight::Fine,
+            HistoryEvent::Rejected { .. } => Weight::Story,
+            _ => Weight::Detail,
+        }
+    }
+
+    fn warns(&self) -> bool {
+        matches!(self, HistoryEvent::Rejected { .. })
+    }
+}
