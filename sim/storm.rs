@@ -16,6 +16,9 @@
 //! misbehave; so does the client, which is this very test started again. The simulator is a program beside
 //! them: it is built once, from this package, unless `WAVETANK` names one that is there already.
 
+#[path = "storm/client.rs"]
+mod client;
+
 use std::fmt::Debug;
 use std::future::Future;
 use std::io::Write;
@@ -25,14 +28,13 @@ use std::pin::Pin;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
+pub use client::{Client, Operation};
+
 /// Says to a test that was started again what it is: `client` or `host`.
 const ROLE: &str = "WAVETANK_ROLE";
 const HOSTS: &str = "WAVETANK_HOSTS";
-const PHASE: &str = "WAVETANK_PHASE";
-const RUN: &str = "WAVETANK_RUN";
-const NUMBER: &str = "WAVETANK_CLIENT";
 /// Lines of the page that a failing test shows.
-const SHOWN: usize = 24;
+const SHOWN: usize = 40;
 
 /// A host, as its arguments name it. What it says is a text that stands for the host's own: it can be put
 /// into arguments, and not be counted with.
@@ -53,48 +55,6 @@ impl Host {
     /// All hosts, this one among them.
     pub fn hosts(&self, port: u16) -> String {
         format!("{{hosts:{port}}}")
-    }
-}
-
-/// A client, on a host of its own.
-#[derive(Clone, Debug)]
-pub struct Client {
-    /// Its number, from 0.
-    pub number: u64,
-    /// The names of the cluster's hosts.
-    pub hosts: Vec<String>,
-    /// Whether the storm is over: everything is healed and the power has been off and on.
-    pub after: bool,
-    /// How often it has run before. It remembers nothing else: each run is a process of its own.
-    pub run: u64,
-}
-
-impl Client {
-    fn here() -> Client {
-        let var = |name: &str| std::env::var(name).unwrap_or_default();
-        Client {
-            number: var(NUMBER).parse().unwrap_or(0),
-            hosts: var(HOSTS).split(',').map(str::to_string).collect(),
-            after: var(PHASE) == "after",
-            run: var(RUN).parse().unwrap_or(0),
-        }
-    }
-
-    /// Where the first host listens, for whatever dials by name.
-    pub fn address(&self, port: u16) -> String {
-        format!("{}:{port}", self.hosts[0])
-    }
-
-    /// The service has acknowledged that this value stands under this key. It has to be there after the
-    /// storm.
-    pub fn wrote(&self, key: &str, value: &str) {
-        println!("{{\"f\": \"write\", \"key\": {}, \"in\": {}}}", json(key), json(value));
-    }
-
-    /// What the service says that stands under a key.
-    pub fn read(&self, key: &str, value: Option<&str>) {
-        let value = value.map_or("null".to_string(), json);
-        println!("{{\"f\": \"read\", \"key\": {}, \"out\": {value}}}", json(key));
     }
 }
 
@@ -190,6 +150,12 @@ impl Storm {
         self
     }
 
+    /// Any option of `wavetank storm` that takes no value: `.flag("--allow-stale-reads")`.
+    pub fn flag(mut self, name: &str) -> Storm {
+        self.more.push(name.to_string());
+        self
+    }
+
     /// Runs the storms.
     ///
     /// # Panics
@@ -266,11 +232,15 @@ impl Storm {
         }
         let (page, errors) =
             (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
-        let mut text: Vec<&str> = page.lines().take(SHOWN).collect();
+        // After the summary of the seeds comes the report of the first that failed, if it has one.
+        let lines: Vec<&str> = page.lines().collect();
+        let report =
+            lines.iter().position(|line| line.contains("   seed ")).unwrap_or(1).min(lines.len());
+        let mut text: Vec<&str> = lines.iter().take(1).copied().collect();
+        text.extend(lines.iter().skip(report).take(SHOWN));
         let commands = ["  again ", "  smaller ", "  more "];
-        text.extend(
-            page.lines().skip(SHOWN).filter(|line| commands.iter().any(|c| line.starts_with(c))),
-        );
+        let is_command = |line: &&&str| commands.iter().any(|command| line.starts_with(command));
+        text.extend(lines.iter().skip(report + SHOWN).filter(is_command));
         text.extend(errors.lines().filter(|line| line.starts_with("error")));
         panic!("the storm broke it\n{}\n", text.join("\n"));
     }
@@ -286,16 +256,6 @@ fn name() -> String {
             named.cloned().expect("run a single test by its name, or leave out --test-threads=1")
         }
     }
-}
-
-/// A text as JSON has it.
-fn json(text: &str) -> String {
-    let escaped = text.chars().map(|c| match c {
-        '"' | '\\' => format!("\\{c}"),
-        c if c.is_control() => format!("\\u{:04x}", u32::from(c)),
-        c => c.to_string(),
-    });
-    format!("\"{}\"", escaped.collect::<String>())
 }
 
 /// A word as a shell takes it.

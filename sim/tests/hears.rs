@@ -35,6 +35,10 @@ impl Check for AllEars {
         self.0.excused()
     }
 
+    fn evidence(&self, view: &View<'_>) -> kernel::evidence::Evidence {
+        self.0.evidence(view)
+    }
+
     fn count(&self) -> u64 {
         self.0.count()
     }

@@ -69,7 +69,7 @@ fn files_are_told_by_their_content() {
     let output = ended(start(&dir, "a b.edn c.log --format json"));
     let lines = json_lines(&output.stdout);
     let verdicts: Vec<_> = lines.iter().map(|line| &line["verdict"]).collect();
-    assert_eq!(verdicts, ["linearizable", "violated", "valid"], "{output:?}");
+    assert_eq!(verdicts, ["linearizable", "violated", "unknown"], "{output:?}");
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(ended(start(&dir, "b.edn --init 0")).status.code(), Some(0));
 }

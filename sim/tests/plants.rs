@@ -142,6 +142,8 @@ fn every_check_has_a_defect_that_trips_it() {
     tripped.insert("littles_law");
     // A client's command fails it, not a node: `programs::a_command_has_to_succeed_in_the_end`.
     tripped.insert("command_succeeds");
+    // A server's lost update trips it: `clients::transactions_are_checked_at_the_chosen_level`.
+    tripped.insert("consistent");
     tripped.remove("kernel");
     assert_eq!(tripped, checks);
 }

@@ -3,6 +3,8 @@
 //! A seed is a decimal or `0x` number; seeds are a half-open range `A..B`. `--seed` defaults to the seed of
 //! the plan that is replayed, else to `MADSIM_TEST_SEED`, as in every program on madsim, and else to 0.
 
+mod changes;
+
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,7 +12,6 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 pub use host::text::quoted;
 use host::unit::{Ratio, Size};
-use kernel::branch::Branch;
 
 use crate::merge::Merge;
 use crate::origin::Origin;
@@ -19,6 +20,8 @@ use crate::worker::Worker;
 
 use crate::plants::Plants;
 use crate::shrink::Shrink;
+
+pub use changes::{Changes, CheckFlags};
 
 /// Everything that was typed.
 #[derive(Debug, Parser)]
@@ -174,32 +177,6 @@ pub struct Show {
     pub sets: Vec<(String, String)>,
 }
 
-/// What changes a run besides its seed.
-#[derive(Clone, Debug, Default, Args)]
-pub struct Changes {
-    /// Another value for a key that `show` prints, or its last part if unambiguous; several may follow.
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
-    pub sets: Vec<(String, String)>,
-    /// A plan file that replaces the scenario's faults; its seed, injected bugs and settings apply too.
-    #[arg(long, value_name = "FILE")]
-    pub plan: Option<PathBuf>,
-    /// Ignore the injected bugs, settings, muted checks and interleaving that the plan was recorded with.
-    #[arg(long, requires = "plan")]
-    pub faults_only: bool,
-    /// Plant a defect; may be given several times.
-    #[arg(long = "plant", value_name = "WORD")]
-    pub plants: Vec<String>,
-    /// Leave a check out; may be given several times.
-    #[arg(long = "mute", value_name = "CHECK")]
-    pub mute: Vec<String>,
-    /// Another interleaving of the same tasks, and nothing else.
-    #[arg(long, alias = "weave", value_name = "M", default_value_t = 0)]
-    pub interleaving: u64,
-    /// The seed's run up to an instant, and other draws from there on: a time and the branch's number.
-    #[arg(long, value_name = "TIME:N", value_parser = Branch::parse)]
-    pub branch: Option<Branch>,
-}
-
 /// `run`.
 #[derive(Debug, Args)]
 pub struct Run {
@@ -228,7 +205,7 @@ pub struct Run {
     /// Write every entry of the digest as a line to a file, for `diff`.
     #[arg(long, value_name = "FILE")]
     pub keep_trace: Option<PathBuf>,
-    /// Write what clients asked and were told of keys as Jepsen's EDN, for `judge` and other checkers.
+    /// Write the clients' history as EDN in Jepsen's format, for `judge`.
     #[arg(long, value_name = "FILE.edn")]
     pub keep_history: Option<PathBuf>,
     /// Write the run as a page to look at: one file that needs no network.
@@ -274,27 +251,6 @@ pub struct Sweep {
     /// The seeds of a file instead, one a line, as --failed-seeds writes them.
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub seeds_from: Option<PathBuf>,
-    /// Only every N-th of them, from the I-th on: one of N machines. `merge` puts them together.
-    #[arg(long, value_name = "I/N", value_parser = shard)]
-    pub shard: Option<Shard>,
-    /// Worker processes [default: one for each core].
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
-    pub jobs: Option<u16>,
-    /// Where results are kept, and resumed from [default: below target/, or ~/.local/state/wavetank].
-    #[arg(long, value_name = "DIR")]
-    pub out: Option<PathBuf>,
-    /// Only go on: refuse if there is no sweep to go on with, and begin none anew that is complete.
-    #[arg(long)]
-    pub resume: bool,
-    /// Memory that a worker process may hold; a seed that needs more fails.
-    #[arg(long, value_name = "SIZE", value_parser = size, default_value = "4GiB")]
-    pub memory: Size,
-    /// Share of seeds whose verdict may be `unknown` without failing the sweep.
-    #[arg(long, value_name = "SHARE", value_parser = share, default_value = "1%")]
-    pub unknown_max: Ratio,
-    /// Wall time after which a seed without a result is ended.
-    #[arg(long, hide = true, value_parser = host::unit::parse_duration, default_value = "60s")]
-    pub patience: Duration,
     /// Where a seed reaches this `sometimes`, run it again up to there and with other draws after it.
     #[arg(long, value_name = "WORD")]
     pub branch_at: Option<String>,
@@ -311,9 +267,8 @@ pub struct Sweep {
     /// Count in which states faults met nodes.
     #[arg(long)]
     pub coverage: bool,
-    /// Write what failed as a page to look at: one file that needs no network.
-    #[arg(long, value_name = "FILE.html")]
-    pub report: Option<PathBuf>,
+    #[command(flatten)]
+    pub runner: Runner,
     #[command(flatten)]
     pub changes: Changes,
     /// For people or machines.
@@ -321,6 +276,55 @@ pub struct Sweep {
     pub format: Format,
     #[command(flatten)]
     pub findings: crate::findings::Args,
+    /// Whether `storm` runs this sweep. It ends with the report of its first failing seed, and its JSON has a
+    /// line for each seed and no summary.
+    #[arg(skip)]
+    pub is_storm: bool,
+}
+
+/// How `sweep` and `storm` run their seeds.
+#[derive(Clone, Debug, Args)]
+pub struct Runner {
+    /// Only every N-th of them, from the I-th on: one of N machines. `merge` puts them together.
+    #[arg(long, value_name = "I/N", value_parser = shard)]
+    pub shard: Option<Shard>,
+    /// Worker processes [default: one for each core].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub jobs: Option<u16>,
+    /// Where results are kept, and resumed from [default: below target/, or ~/.local/state/wavetank].
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
+    /// Only go on: refuse if there is no sweep to go on with, and begin none anew that is complete.
+    #[arg(long)]
+    pub resume: bool,
+    /// Memory that a worker process may hold; a seed that needs more fails.
+    #[arg(long, value_name = "SIZE", value_parser = size, default_value = "4GiB")]
+    pub memory: Size,
+    #[command(flatten)]
+    pub tolerance: Tolerance,
+    /// Wall time after which a seed without a result is ended [default: 60s; with programs, 1h].
+    #[arg(long, hide = true, value_parser = host::unit::parse_duration)]
+    pub patience: Option<Duration>,
+    /// Write what failed as a page to look at: one file that needs no network.
+    #[arg(long, value_name = "FILE.html")]
+    pub report: Option<PathBuf>,
+}
+
+/// How many seeds may end without a verdict.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Tolerance {
+    /// Share of seeds whose verdict may be `unknown` without failing the sweep.
+    #[arg(long, value_name = "SHARE", value_parser = share, default_value = "1%")]
+    pub unknown_max: Ratio,
+    /// Share of seeds that may be `vacuous` without failing the sweep, rounded up to a whole seed.
+    #[arg(long, value_name = "SHARE", value_parser = share, default_value = "10%")]
+    pub vacuous_max: Ratio,
+}
+
+impl Default for Tolerance {
+    fn default() -> Tolerance {
+        Tolerance { unknown_max: Ratio(10_000), vacuous_max: Ratio(100_000) }
+    }
 }
 
 /// `update-results`.
@@ -411,39 +415,6 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
     }
 }
 
-impl Changes {
-    /// As they are typed, with a leading space before each.
-    pub fn typed(&self) -> String {
-        self.arguments().iter().map(|a| format!(" {}", quoted(a))).collect()
-    }
-
-    /// As a child process receives them.
-    pub fn arguments(&self) -> Vec<String> {
-        let mut out = Vec::new();
-        let mut add = |name: &str, value: String| out.extend([name.to_string(), value]);
-        for (key, value) in &self.sets {
-            add("--set", format!("{key}={value}"));
-        }
-        if let Some(plan) = &self.plan {
-            add("--plan", plan.display().to_string());
-        }
-        for plant in &self.plants {
-            add("--plant", plant.clone());
-        }
-        for check in &self.mute {
-            add("--mute", check.clone());
-        }
-        if self.interleaving != 0 {
-            add("--interleaving", self.interleaving.to_string());
-        }
-        if let Some(branch) = self.branch {
-            add("--branch", branch.to_string());
-        }
-        out.extend((self.faults_only && self.plan.is_some()).then(|| "--faults-only".to_string()));
-        out
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -461,18 +432,6 @@ mod tests {
         assert!(seeds("7").unwrap_err().contains("0..200"));
         assert!(seeds("0..-1").is_err());
         assert!(seed("18446744073709551616").is_err());
-    }
-
-    #[test]
-    fn what_is_printed_can_be_pasted() {
-        let changes = Changes {
-            sets: vec![("election_timeout".into(), "1 s..2 s".into())],
-            plants: vec!["vote_before_fsync".into()],
-            interleaving: 3,
-            ..Changes::default()
-        };
-        let typed = " --set 'election_timeout=1 s..2 s' --plant vote_before_fsync --interleaving 3";
-        assert_eq!(changes.typed(), typed);
     }
 
     proptest! {

@@ -18,7 +18,7 @@ use kernel::outcome::exit;
 use crate::origin::{self, Origin};
 use crate::session::{Failure, Session, writable, write_whole};
 use crate::summary::Summary;
-use crate::terminal::{Paint, err};
+use crate::terminal::{Paint, err_raw};
 use kind::Kind;
 
 /// Options of `sweep` and `merge`.
@@ -126,7 +126,7 @@ impl Findings {
         let suite = self.suite(summary, seconds, whole);
         let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         if set("GITHUB_ACTIONS").is_some_and(|value| value == "true") {
-            err(&forms::annotations(&suite));
+            err_raw(&forms::annotations(&suite));
         }
         if let Some(path) = set("GITHUB_STEP_SUMMARY").as_deref().map(Path::new) {
             let file = std::fs::OpenOptions::new().create(true).append(true).open(path);
@@ -189,7 +189,7 @@ impl Findings {
             origin: summary.origin.clone(),
             warning: summary.warning.map(str::to_string),
             verdict: summary.judgement().1,
-            passed: tally.seeds - tally.failed,
+            passed: tally.passed(),
             seconds,
             findings,
             whole: (whole != exit::OK).then(|| summary.reasons(Paint::Off)),

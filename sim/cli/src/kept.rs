@@ -267,7 +267,7 @@ fn one(
         plants: expect.plants.clone(),
         mute: expect.mute.clone(),
         interleaving: expect.weave,
-        branch: None,
+        ..Changes::default()
     };
     let scenario = session.scenario(asked, &changes.sets).map_err(|why| wrong(&file, why))?;
     let seed = plan.seed.or(Some(0));

@@ -262,11 +262,13 @@ pub fn envelope(scenario: &Scenario, options: &Options) -> Result<Value, Failure
         table.add(|b| b.extend_from_slice(format!("{}={}", e.key, e.value).as_bytes()));
     }
     let hash = |(table, digest): (&str, Digest)| (table.to_string(), json!(digest.hex()[..8]));
+    let mut build = program().map_err(|e| Failure::io(Path::new("this program"), &e))?;
+    build.extend(crate::commands::fingerprint(scenario));
     Ok(json!({
         "tables": tables.into_iter().map(hash).collect::<serde_json::Map<_, _>>(),
         "schema": SCHEMA,
         "tool": env!("CARGO_PKG_VERSION"),
-        "program": program().map_err(|e| Failure::io(Path::new("this program"), &e))?,
+        "program": build,
         "scenario": scenario.name,
         "scenario_hash": crate::origin::Origin::here(scenario).scenario,
         "contents": contents(scenario, options),

@@ -17,6 +17,7 @@ mod axis;
 mod calibrate;
 mod cause;
 mod check_program;
+mod commands;
 mod compare;
 mod coverage;
 mod delta;
@@ -104,6 +105,7 @@ pub fn main(registry: Registry) -> i32 {
     };
     let mut command = arguments.command.unwrap_or_else(|| Command::Tour(Tour::default()));
     if let Some(changes) = command.changes() {
+        changes.expand_shorthands();
         replay::apply_plan(changes);
     }
     let session = Session::new(kernel::run::leak(registry));

@@ -15,13 +15,12 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::{Args, CommandFactory, FromArgMatches};
-use host::unit::Ratio;
 use kernel::outcome::exit;
 use kernel::run::Options;
 use serde_json::{Value, json};
 
 use crate::again::judged;
-use crate::args::{Arguments, Changes, Command, Format, Sweep, quoted, seeds, share};
+use crate::args::{Arguments, Changes, Command, Format, Sweep, Tolerance, quoted, seeds};
 use crate::findings::{self, Findings};
 use crate::html::SweepPage;
 use crate::kept;
@@ -48,9 +47,8 @@ pub struct Merge {
     /// The folder of the whole sweep.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Share of seeds whose verdict may be `unknown` without failing the sweep.
-    #[arg(long, value_name = "SHARE", value_parser = share, default_value = "1%")]
-    pub unknown_max: Ratio,
+    #[command(flatten)]
+    pub tolerance: Tolerance,
     /// Write what failed as a page to look at: one file that needs no network.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
@@ -90,7 +88,8 @@ pub fn merge(session: &Session, args: &Merge) -> Result<i32, Failure> {
     let other = other_build(&union.envelope, &now, &args.dirs[0], &scenario.name)?;
     let mut ledger = Ledger::open(&args.out, &union.envelope, Foreign::Refuse)?.ledger;
     ledger.replace(&union.lines)?;
-    let mut tally = Tally::of(1, args.unknown_max);
+    let mut tally = Tally::of(1, args.tolerance);
+    tally.is_cure = session.is_cure(&sweep.scenario, &scenario);
     (tally.known, tally.new_only) = (findings.known().clone(), args.findings.new_only);
     for text in union.lines.values() {
         tally.add(&serde_json::from_str(text).unwrap_or_default());

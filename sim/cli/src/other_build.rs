@@ -52,8 +52,8 @@ impl OtherBuild {
             None => ", where other values may hold".to_string(),
         };
         format!(
-            "{dir}: swept by another build of this program, version {version}; summed up by {scenario} as \
-             it is here{differs}\n"
+            "{dir}: swept by another build of this program, version {version}, or of the programs under \
+             test; summed up by {scenario} as it is here{differs}\n"
         )
     }
 }

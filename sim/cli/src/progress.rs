@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use crate::terminal::{err, grouped, seconds};
+use crate::terminal::{err_raw, grouped, seconds};
 
 /// Work that is over sooner is not worth a line.
 const QUIET: Duration = Duration::from_secs(1);
@@ -101,17 +101,17 @@ impl Progress {
         self.last = Instant::now();
         let line = line(self);
         if self.terminal {
-            err(&format!("\r\x1b[2K{line}"));
+            err_raw(&format!("\r\x1b[2K{line}"));
             self.drawn = true;
         } else {
-            err(&format!("{line}\n"));
+            err_raw(&format!("{line}\n"));
         }
     }
 
     /// Takes the line away, before something else is printed.
     pub fn clear(&mut self) {
         if self.drawn {
-            err("\r\x1b[2K");
+            err_raw("\r\x1b[2K");
             self.drawn = false;
         }
     }

@@ -2,10 +2,14 @@
 //! few lines that matter, what was measured, and how to get it again. The cure's numbers stand beside the
 //! illness's. Rendering is pure, so goldens are what people see; only the digest is masked in them.
 
+mod evidence;
+
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use kernel::check::Measure;
 use kernel::claims::Simulated;
+use kernel::evidence::Evidence;
 use kernel::outcome::{Class, Outcome, SymptomSeen, Verdict, Violation, exit};
 use kernel::plan::Fired;
 use kernel::registry::Registry;
@@ -20,6 +24,11 @@ use crate::story;
 use crate::table::{explained, row, table, wrapped};
 use crate::terminal::{Paint, grouped, legible, seconds};
 use crate::words::{head, heads};
+
+pub use evidence::quoting;
+
+/// Of a run whose evidence was not kept.
+static NO_EVIDENCE: LazyLock<Evidence> = LazyLock::new(Evidence::default);
 
 /// Where the verdict begins in the first line.
 const VERDICT_AT: usize = 82;
@@ -37,6 +46,10 @@ pub struct Page<'a> {
     pub typed: String,
     /// What came out.
     pub outcome: &'a Outcome,
+    /// What the verdict rests on.
+    pub evidence: &'a Evidence,
+    /// What further runs have shown about the violation.
+    pub diagnosis: Option<String>,
     /// What came out of the cure.
     pub cure: Option<&'a Outcome>,
     /// Colours.
@@ -105,6 +118,8 @@ impl<'a> Page<'a> {
             registry: session.registry,
             typed: String::new(),
             outcome,
+            evidence: &NO_EVIDENCE,
+            diagnosis: None,
             cure: None,
             paint: Paint::stdout(),
             digest: Digest::Shown,
@@ -120,8 +135,10 @@ impl<'a> Page<'a> {
             parts.push(self.violation(violation));
         }
         parts.extend(self.symptoms());
+        parts.extend(self.operations());
         parts.extend(self.plan());
         parts.extend(self.story(story::LINES_MAX).map(|story| story + &self.untold()));
+        parts.extend(self.deciding().and_then(|violation| self.last_output(violation)));
         parts.extend(self.measures());
         parts.push(self.foot());
         parts.join("\n")
@@ -147,49 +164,10 @@ impl<'a> Page<'a> {
                 "  {text}{scale}, sizes and rates with it; --set scale=1 runs all\n"
             ));
         }
-        if o.verdict == Verdict::Vacuous {
-            let acks = o.measure("acks").map_or(0, |m| m.value);
-            let wanted = o.min_acks;
-            head.push_str(&format!(
-                "\n  vacuous: {acks} operations were acknowledged; min_acks asks for {wanted}\n"
-            ));
+        match self.doubts().as_str() {
+            "" => head,
+            doubts => format!("{head}\n{doubts}"),
         }
-        if o.verdict == Verdict::Unknown {
-            o.undecided.iter().for_each(|why| head.push_str(&format!("\n  unknown: {why}\n")));
-        }
-        head
-    }
-
-    /// What a verdict without a failure rests on: how many claims held, under how many faults that had an
-    /// effect. Then, whatever the verdict, what was excused.
-    pub fn ground(&self) -> String {
-        let o = self.outcome;
-        let excused = o.excused.iter().map(|excuse| {
-            let text = format!("{}: {}", excuse.check, excuse.text);
-            wrapped(&text, 2, 100)
-        });
-        let excused: String = excused.collect();
-        if !matches!(o.verdict, Verdict::Pass | Verdict::Shown | Verdict::NotShown) {
-            return excused;
-        }
-        let violated: BTreeSet<&str> = o.violations.iter().map(|v| v.check.as_str()).collect();
-        let held = o.watched.saturating_sub(violated.len() as u64);
-        let claims = match (o.watched, held) {
-            (0, _) => self.paint.warn("no claim was watched, so nothing could fail"),
-            (_, 1) => "1 claim held".to_string(),
-            _ => format!("{held} claims held"),
-        };
-        let drawn: u64 = o.faults.iter().map(|f| f.drawn).sum();
-        let faults = match drawn.saturating_sub(o.idle.len() as u64) {
-            _ if drawn == 0 => "; there was no fault".to_string(),
-            0 => {
-                let text = format!("no fault had an effect: {}", idle::in_vain(o));
-                format!("; {}", self.paint.warn(&text))
-            }
-            1 => "; 1 fault struck".to_string(),
-            n => format!("; {n} faults struck"),
-        };
-        format!("  {claims}{faults}\n{excused}")
     }
 
     /// The violation that decides: the first that is not a symptom.
@@ -214,7 +192,8 @@ impl<'a> Page<'a> {
             [] => String::new(),
             many => format!("  also violated: {}\n", many.join(", ")),
         };
-        format!("{claim}{}{also}", happened(v, 2))
+        let diagnosis = self.diagnosis.as_ref().map_or(String::new(), |text| wrapped(text, 2, 100));
+        format!("{claim}{}{also}{diagnosis}", happened(v, 2))
     }
 
     /// The violation that a symptom asks for, if there was one.
@@ -285,6 +264,9 @@ impl<'a> Page<'a> {
     pub fn choice(&self, most: usize) -> story::Choice {
         let trace = &self.outcome.trace;
         match self.deciding() {
+            _ if !self.evidence.operations.is_empty() => {
+                story::around_operations(trace, &self.evidence.operations, most)
+            }
             Some(violation) => story::before(trace, violation, most),
             None if self.scenario.shows.is_some() => story::around_election(trace, most),
             None => story::around_fault(trace, most),

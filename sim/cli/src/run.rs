@@ -12,17 +12,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use host::unit::nanos;
-use kernel::doc::Effective;
+use kernel::check::FinalFault;
 use kernel::history::Trace;
 use kernel::observe::{Audience, Observer};
-use kernel::outcome::{Outcome, Verdict, exit};
+use kernel::outcome::{Examined, Outcome, Verdict, exit};
 use kernel::plan::Plan;
 use kernel::registry::Registry;
-use kernel::run::{Options, run_before};
+use kernel::run::{Options, examine};
 use kernel::scenario::Scenario;
 use serde_json::json;
 
-use crate::args::{Format, Run, TraceLevel};
+use crate::args::{Changes, Format, Run, TraceLevel};
 use crate::cause;
 use crate::diff;
 use crate::fleet::locked;
@@ -33,7 +33,7 @@ use crate::origin::Origin;
 use crate::progress::{Progress, meanwhile};
 use crate::record::{Film, History, Perfetto, Recorder};
 use crate::replay::{self, Replay};
-use crate::report::Page;
+use crate::report::{Figures, Page};
 use crate::session::{Failure, Session, known, writable, write_whole};
 use crate::story;
 use crate::terminal::{Paint, err, out};
@@ -45,21 +45,22 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
     let window = if args.keep_trace.is_some() { 0..u64::MAX } else { 0..0 };
     let options = Options { window, ..options };
     let seed = options.seed;
-    keepable(args, &scenario)?;
+    keepable(args)?;
     let cure = if args.no_cure { None } else { session.cure(&scenario)? };
     if let Some(filter) = &args.log {
         log::start(filter)?;
     }
-    let (outcome, film) = recorded(session, args, &scenario, &options)?;
-    check_columns(session.registry, &scenario, &outcome)?;
+    let (examined, film) = recorded(session, args, &scenario, &options)?;
+    let outcome = &examined.outcome;
+    check_columns(session.registry, &scenario, outcome)?;
     let plan = options.plan.clone();
     let branch = plan.as_ref().and_then(|plan| plan.branch);
     let base = Options { weave: args.changes.interleaving, plan, branch, ..Options::seed(seed) };
     let cure = cure.map(|cure| with_progress(session, &cure, &base, None)).transpose()?;
     if let Some(path) = &args.keep_plan {
         let plan = options.plan.clone().unwrap_or_default();
-        let expect = replay::expectation(session, &args.changes, &scenario, &outcome)?;
-        let kept = Plan { expect, ..kept(Plan { branch: options.branch, ..plan }, &outcome) };
+        let expect = replay::expectation(session, &args.changes, &scenario, outcome)?;
+        let kept = Plan { expect, ..kept(Plan { branch: options.branch, ..plan }, outcome) };
         write_whole(path, &kept.artifact())?;
         err(&format!("plan kept in {}\n", path.display()));
     }
@@ -69,18 +70,23 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
     }
     let page = Page {
         typed: args.changes.typed(),
-        cure: cure.as_ref(),
+        evidence: &examined.evidence,
+        diagnosis: match args.format {
+            Format::Human => diagnose(session, &args.scenario, &args.changes, &examined)?,
+            Format::Json => None,
+        },
+        cure: cure.as_ref().map(|cure| &cure.outcome),
         traced: matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full)),
-        ..Page::new(session, &args.scenario, &scenario, &outcome)
+        ..Page::new(session, &args.scenario, &scenario, outcome)
     };
     if let Some((path, film)) = args.report.as_ref().zip(film) {
         write_whole(path, &html::run(&Page { paint: Paint::Off, ..page.clone() }, film))?;
         err(&format!("report written to {}\n", path.display()));
     }
     let expect = options.plan.as_ref().and_then(|plan| plan.expect.as_ref());
-    let replay = Replay::of(args, expect, &scenario, &outcome);
+    let replay = Replay::of(args, expect, &scenario, outcome);
     match args.format {
-        Format::Json => out(&json_line(&page, replay.as_ref())),
+        Format::Json => out(&json_line(&scenario, &examined, cure.as_ref(), replay.as_ref())),
         // An observed run has a trace though none was asked for.
         Format::Human if options.trace == Trace::Off => {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
@@ -98,16 +104,79 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
         err(&warning);
     }
     if args.why {
-        why(session, args, &scenario, &options, &outcome)?;
+        why(session, args, &scenario, &options, outcome)?;
     }
     Ok(outcome.exit_code())
 }
 
+/// Runs a seed and returns its report, as `run` prints it but with only the metrics that the scenario names.
+pub fn report(
+    session: &Session,
+    asked: &str,
+    changes: &Changes,
+    seed: u64,
+) -> Result<String, Failure> {
+    let scenario = session.scenario(asked, &changes.sets)?;
+    let options = session.options(&scenario, Some(seed), changes, Trace::Short)?;
+    let examined = with_progress(session, &scenario, &options, None)?;
+    let page = Page {
+        typed: changes.typed(),
+        evidence: &examined.evidence,
+        diagnosis: diagnose(session, asked, changes, &examined)?,
+        figures: Figures::Asked,
+        ..Page::new(session, asked, &scenario, &examined.outcome)
+    };
+    Ok(page.render())
+}
+
+/// If a read after the final fault shows the failure: whether that fault or an earlier step lost the data.
+/// The seed is replayed without the final fault, which changes nothing before it.
+fn diagnose(
+    session: &Session,
+    asked: &str,
+    changes: &Changes,
+    run: &Examined,
+) -> Result<Option<String>, Failure> {
+    let is_final = run.evidence.operations.iter().any(|op| op.blamed && op.is_final);
+    if !is_final || run.outcome.class.is_none() {
+        return Ok(None);
+    }
+    let fault = match session.scenario(asked, &changes.sets)?.check_settings().final_fault {
+        FinalFault::PowerLoss => "power loss",
+        FinalFault::Crash => "crash",
+        _ => return Ok(None),
+    };
+    let mut sets = changes.sets.clone();
+    sets.push(("check.final_fault".to_string(), "none".to_string()));
+    let scenario = session.scenario(asked, &sets)?;
+    let options = session.options(&scenario, Some(run.outcome.seed), changes, Trace::Off)?;
+    let replay = with_progress(session, &scenario, &options, None)?.outcome;
+    let check = run.outcome.violations.first().map(|violation| &violation.check);
+    Ok(Some(match replay.violations.iter().find(|violation| Some(&violation.check) == check) {
+        Some(violation) => {
+            let kind = violation.text.split(';').next().unwrap_or_default();
+            format!("It fails before the final {fault}, too. With `--final-fault none`: {kind}.")
+        }
+        None if replay.verdict == Verdict::Pass => {
+            format!(
+                "The final {fault} of all hosts causes it: with `--final-fault none` the seed passes."
+            )
+        }
+        None => format!("With `--final-fault none` the verdict is `{}`.", replay.verdict.word()),
+    }))
+}
+
 /// The run as one line of JSON.
-fn json_line(page: &Page<'_>, replay: Option<&Replay>) -> String {
-    let mut object = page.outcome.json(page.cure);
-    if page.outcome.exit_code() != exit::OK {
-        object["origin"] = json!(Origin::here(page.scenario));
+fn json_line(
+    scenario: &Scenario,
+    run: &Examined,
+    cure: Option<&Examined>,
+    replay: Option<&Replay>,
+) -> String {
+    let mut object = run.json(None);
+    object["cure"] = json!(cure.map(|cure| cure.json(None)));
+    if run.outcome.exit_code() != exit::OK {
+        object["origin"] = json!(Origin::here(scenario));
     }
     if let Some(replay) = replay {
         object["replay"] = replay.json();
@@ -115,19 +184,12 @@ fn json_line(page: &Page<'_>, replay: Option<&Replay>) -> String {
     format!("{object}\n")
 }
 
-/// Refuses to keep what would mislead, or take the scenario's place.
-fn keepable(args: &Run, scenario: &Scenario) -> Result<(), Failure> {
+/// Refuses to write a plan over the scenario.
+fn keepable(args: &Run) -> Result<(), Failure> {
     let place = |path: &Path| std::fs::canonicalize(path).ok();
     let own = place(Path::new(&args.scenario)).filter(|own| own.is_file());
     if own.is_some() && args.keep_plan.as_deref().and_then(place) == own {
         return Err(Failure::usage("--keep-plan names the scenario's own file: name another"));
-    }
-    let runs = |e: &&Effective| e.key.starts_with("workload.") && e.key.ends_with(".kind");
-    if args.keep_history.is_some()
-        && scenario.effective.iter().filter(runs).any(|e| e.value == "program")
-    {
-        let text = "--keep-history: clients that are programs do not tell when an operation began";
-        return Err(Failure::usage(text));
     }
     Ok(())
 }
@@ -138,7 +200,7 @@ fn recorded(
     args: &Run,
     scenario: &Arc<Scenario>,
     options: &Options,
-) -> Result<(Outcome, Option<Film>), Failure> {
+) -> Result<(Examined, Option<Film>), Failure> {
     if args.report.is_some() && args.report == args.perfetto {
         return Err(Failure::usage("--report and --perfetto need a file each"));
     }
@@ -152,19 +214,23 @@ fn recorded(
         return Ok((with_progress(session, scenario, options, None)?, None));
     };
     let recorder = Arc::new(Mutex::new(recorder));
-    let outcome = with_progress(session, scenario, options, Some(recorder.clone()))?;
-    let film = locked(&recorder).finish(&outcome)?;
+    let mut examined = with_progress(session, scenario, options, Some(recorder.clone()))?;
+    let film = locked(&recorder).finish(&examined.outcome)?;
     if let Some(path) = &args.perfetto {
         err(&format!("trace for Perfetto written to {}\n", path.display()));
     }
     if let Some(path) = &args.keep_history {
-        let history = locked(&recorder).history.take().and_then(History::edn);
-        let none =
-            || Failure::usage("--keep-history: no client of this run asked anything of a key");
+        let versioned = || locked(&recorder).history.take().and_then(History::edn);
+        let history = examined.evidence.history.take().or_else(versioned);
+        let none = || {
+            Failure::usage(
+                "--keep-history: no client of this run asked anything of a key, or printed an operation",
+            )
+        };
         write_whole(path, &history.ok_or_else(none)?)?;
         err(&format!("history kept in {}\n", path.display()));
     }
-    Ok((outcome, film))
+    Ok((examined, film))
 }
 
 /// Runs a seed, and says how far it is if it takes long.
@@ -173,7 +239,7 @@ fn with_progress(
     scenario: &Arc<Scenario>,
     options: &Options,
     observer: Option<Arc<Mutex<dyn Observer>>>,
-) -> Result<Outcome, Failure> {
+) -> Result<Examined, Failure> {
     let head = &scenario.head;
     let planned_ns = options.plan.as_ref().and_then(|plan| plan.load).unwrap_or(u64::MAX);
     let load_ns = nanos(head.duration).min(planned_ns);
@@ -183,7 +249,7 @@ fn with_progress(
     let audience = Audience { reached_ns: Some(reached_ns.clone()), observer };
     let outcome = meanwhile(
         || progress.reached(reached_ns.load(Ordering::Relaxed)),
-        || run_before(scenario, session.registry, options, audience),
+        || examine(scenario, session.registry, options, audience),
     );
     progress.clear();
     outcome.map_err(Failure::data)

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use host::settings::nearest;
-use host::text::{self, Unread};
+use host::text::{self, Unread, is_toml};
 use kernel::doc::Problem;
 use kernel::history::Trace;
 use kernel::library::{Library, LoadError};
@@ -136,6 +136,21 @@ impl Session {
     pub fn cure(&self, scenario: &Scenario) -> Result<Option<Arc<Scenario>>, Failure> {
         let cure = scenario.shows.as_ref().and_then(|s| s.cure.as_deref());
         cure.map(|name| self.scenario(name, &[])).transpose()
+    }
+
+    /// Whether the scenario, which was asked for by this name or path, is the `cure` of the one it is `like`.
+    pub fn is_cure(&self, asked: &str, scenario: &Scenario) -> bool {
+        let like = &scenario.head.like.0;
+        let file = if is_toml(like) { like.clone() } else { format!("{like}.toml") };
+        let beside = Path::new(asked).with_file_name(file);
+        let base = if is_toml(asked) && beside.is_file() {
+            beside.display().to_string()
+        } else {
+            like.clone()
+        };
+        let cure = self.scenario(&base, &[]).and_then(|base| self.cure(&base));
+        !like.is_empty()
+            && cure.is_ok_and(|cure| cure.is_some_and(|cure| cure.name == scenario.name))
     }
 
     /// Options of a run with these changes. Without a seed that was typed, it is the plan's, else that of

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host::Weight;
+use kernel::evidence::Operation;
 use kernel::outcome::{Line, Violation};
 
 use crate::terminal::{Paint, instant, legible};
@@ -28,6 +29,8 @@ const HEAD_MAX: usize = 44;
 /// Where the legend begins.
 pub const LEGEND_AT: usize = 23;
 const LEGEND: &str = ". follower   C candidate   L leader   ~ paused or stalled   # down";
+/// The legend of nodes that report no role.
+const LEGEND_WITHOUT_ROLES: &str = ". up   ~ paused or stalled   # down";
 
 /// The lines to tell, by index; the second list are those to be marked.
 #[derive(Debug, PartialEq, Eq)]
@@ -60,6 +63,37 @@ pub fn before(trace: &[Line], violation: &Violation, most: usize) -> Choice {
     chosen.extend(last(others, most - chosen.len()));
     chosen.sort_unstable();
     choice(trace, chosen, culprit)
+}
+
+/// The lines of these operations, marked, and what happened to the cluster up to the last of them.
+pub fn around_operations(trace: &[Line], operations: &[Operation], most: usize) -> Choice {
+    let own = |operation: &Operation, at: u64, word: &str| {
+        let is_it = |line: &Line| {
+            let text = line.text.split_once(' ').map_or("", |(_, text)| text);
+            line.host == operation.host && line.word == word && operation.text.contains(text)
+        };
+        let first = trace.partition_point(|line| line.at < at);
+        (first..trace.len()).take_while(|i| trace[*i].at == at).find(|i| is_it(&trace[*i]))
+    };
+    let mut marked = BTreeSet::new();
+    for operation in operations {
+        marked.extend(operation.completed_ns.and_then(|at| own(operation, at, "client_completed")));
+        marked.extend(
+            own(operation, operation.invoked_ns, "client_invoked").filter(|_| operation.blamed),
+        );
+    }
+    let end = marked.last().map_or(trace.len(), |last| *last);
+    let start = marked.first().copied().unwrap_or_default();
+    // Faults go first, and what happened between the operations goes before what preceded them.
+    let mut context: Vec<usize> = worth(&trace[..end]).filter(|i| !marked.contains(i)).collect();
+    context.sort_by_key(|i| (*i > start, trace[*i].source == "fault", *i));
+    let room = most.saturating_sub(marked.len());
+    let mut lines: Vec<usize> =
+        context.into_iter().rev().take(room).chain(marked.clone()).collect();
+    lines.sort_unstable();
+    let mut choice = choice(trace, lines, None);
+    choice.loud.extend(marked);
+    choice
 }
 
 /// What an illness is about, in so many lines at most.
@@ -177,8 +211,10 @@ pub fn render(trace: &[Line], choice: &Choice, paint: Paint) -> String {
         out.push_str(&if loud { paint.bold(text) } else { text.to_string() });
         out.push('\n');
     }
+    let has_roles = trace.iter().flat_map(|line| &line.marks).any(|mark| !" .~#".contains(*mark));
+    let legend = if has_roles { LEGEND } else { LEGEND_WITHOUT_ROLES };
     let indent = " ".repeat(margin.min(LEGEND_AT));
-    out.push_str(&format!("{indent}{}\n", paint.dim(LEGEND)));
+    out.push_str(&format!("{indent}{}\n", paint.dim(legend)));
     out
 }
 
@@ -207,7 +243,7 @@ fn split(line: &Line) -> (String, &str) {
         "fault" => (legible(&line.text), ""),
         "phase" => (line.text.clone(), ""),
         // What a program prints has commas of its own.
-        "program" => (format!("{} {}", line.host, line.text), ""),
+        "program" | "history" => (format!("{} {}", line.host, line.text), ""),
         _ => (format!("{} {head}", line.host), note),
     }
 }

@@ -11,11 +11,11 @@ use crate::args::{Changes, quoted};
 use crate::html::Tone;
 use crate::idle::reasons_of;
 use crate::origin::Origin;
-use crate::report::asked_for;
+use crate::report::{asked_for, quoting};
 use crate::seeds::Seeds;
 use crate::table::{row, table};
-use crate::tally::{Failed, Kindred, Spread, Tally, quantity};
-use crate::terminal::{Paint, grouped};
+use crate::tally::{Failed, Inconclusive, Kindred, Spread, Tally, quantity};
+use crate::terminal::{Paint, counted, grouped};
 use crate::words::{head, heads};
 
 /// A sweep and what is needed to talk about it.
@@ -76,6 +76,7 @@ impl Summary<'_> {
                 (Tone::Bad, "NOT SHOWN")
             }
             exit::LIMIT if self.tally.too_few(self.scenario) => (Tone::Bad, "OUT OF TIME"),
+            exit::VACUOUS => (Tone::Bad, "NOT TESTED"),
             exit::INTERRUPTED => (Tone::Warn, "INTERRUPTED"),
             _ => (Tone::Bad, "FAIL"),
         }
@@ -106,6 +107,10 @@ impl Summary<'_> {
     pub fn body(&self, paint: Paint) -> String {
         let notes: String = self.notes.iter().map(|note| format!("  {note}\n")).collect();
         let (failures, sometimes) = (self.failures(paint), self.sometimes(paint));
+        if self.tally.mistake.is_some() && self.tally.failed == self.tally.seeds {
+            // What faults did and what was measured says nothing about a test that does not work.
+            return format!("{notes}{failures}\n");
+        }
         let parts = [
             notes,
             failures,
@@ -166,6 +171,13 @@ impl Summary<'_> {
         if more > 0 {
             text.push_str(&format!("  and {} more, in the results\n", grouped(more)));
         }
+        for Kindred { seeds, first, .. } in self.tally.kinds.values() {
+            if first.failed.has_story() {
+                let label = format!("{}, first {}", counted(seeds.len() as u64, "seeds"), seeds[0]);
+                text.push_str(&quoting(&label, &first.text));
+            }
+        }
+        text.extend(self.tally.mistake.iter().map(|text| quoting("mistake in the test", text)));
         text + &seen
     }
 
@@ -264,7 +276,8 @@ impl Summary<'_> {
                 "  {all} branches from {seeds} seeds; faults and sometimes include branches\n"
             ));
         }
-        text.push_str(&self.undecided(paint));
+        text.push_str(&self.inconclusive(paint));
+        text.push_str(&self.checked());
         let (failed, seeds) = (grouped(t.failed), grouped(t.seeds));
         match t.upper_bound() {
             Some(bound) => {
@@ -275,21 +288,41 @@ impl Summary<'_> {
         text
     }
 
-    /// How many seeds a check could not decide, and whether that is too many.
-    fn undecided(&self, paint: Paint) -> String {
+    /// The seeds without a verdict, whether they are too many, and why the first has none.
+    fn inconclusive(&self, paint: Paint) -> String {
         let t = self.tally;
-        if t.unknown == 0 {
+        let told = |verdict: Verdict, seeds: &Inconclusive, most, are_too_many: bool| {
+            let Some(first) = seeds.first.first() else { return String::new() };
+            let share = seeds.seeds as f64 * 100.0 / t.seeds as f64;
+            let named: Vec<String> = seeds.first.iter().map(u64::to_string).collect();
+            let more = if seeds.seeds as usize > named.len() { ", ..." } else { "" };
+            let text = format!(
+                "{} {} of {}, {share:.1} %; at most {} may be; seeds {}{more}",
+                verdict.word(),
+                grouped(seeds.seeds),
+                grouped(t.seeds),
+                host::unit::show_ratio(most),
+                named.join(", ")
+            );
+            let reason = seeds.reason.iter().map(|why| quoting(&format!("seed {first}"), why));
+            let text = if are_too_many { paint.bad(&text) } else { text };
+            format!("  {text}\n{}", reason.collect::<String>())
+        };
+        told(Verdict::Unknown, &t.unknown, t.tolerance.unknown_max, t.undecided_too_often())
+            + &told(Verdict::Vacuous, &t.starved, t.tolerance.vacuous_max, t.starved_too_often())
+    }
+
+    /// What the seeds that passed have checked.
+    fn checked(&self) -> String {
+        let t = self.tally;
+        if t.passed() == 0 {
             return String::new();
         }
-        let share = t.unknown as f64 * 100.0 / t.seeds as f64;
-        let most = host::unit::show_ratio(t.tolerated());
-        let seeds: Vec<String> = t.undecided.iter().map(u64::to_string).collect();
-        let (unknown, all, named) = (grouped(t.unknown), grouped(t.seeds), seeds.join(", "));
-        let more = if t.unknown as usize > seeds.len() { ", ..." } else { "" };
-        let text = format!(
-            "unknown {unknown} of {all}, {share:.1} %; at most {most} may be; seeds {named}{more}"
-        );
-        format!("  {}\n", if t.undecided_too_often() { paint.bad(&text) } else { text })
+        let counts: Vec<String> =
+            t.checked.iter().map(|(what, count)| counted(*count, what)).collect();
+        let colon = if counts.is_empty() { "" } else { ": " };
+        let text = format!("{}{colon}{}", counted(t.passed(), "seeds passed"), counts.join(", "));
+        format!("  {text}\n")
     }
 
     /// The first seeds that did not show it.

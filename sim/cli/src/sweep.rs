@@ -20,6 +20,7 @@
 //! it was run twice; and then the summary (`tally`). A seed that the machinery itself could not run has the
 //! verdict `unknown` and no digest.
 
+mod board;
 mod tasks;
 
 use std::path::{Path, PathBuf};
@@ -34,28 +35,33 @@ use kernel::scenario::Scenario;
 use serde_json::{Value, json};
 
 use crate::args::{Format, Sweep, quoted};
+use crate::commands::has_programs;
 use crate::findings::Findings;
-use crate::fleet::{Fleet, News, locked as lock};
+use crate::fleet::{Fleet, locked as lock};
 use crate::html::SweepPage;
 use crate::interrupt::Interrupt;
-use crate::kept::{self, Replayed};
+use crate::kept;
 use crate::lanes::jobs;
 use crate::ledger::{Foreign, Ledger, Lines, contents, envelope, sum};
 use crate::origin::{self, Origin};
-use crate::other_build::{self, OtherBuild};
+use crate::other_build::OtherBuild;
 use crate::process::Launch;
 use crate::progress::Progress;
 use crate::seeds::Seeds;
 use crate::session::{Failure, Session, known, worst};
-use crate::summary::Summary;
 use crate::tally::Tally;
-use crate::terminal::{Paint, err, out};
+use crate::terminal::{err, out};
 use crate::worker::trace;
 
+use board::Board;
 pub use tasks::{SeedTasks, Spent};
 
 /// The word for all scenarios.
 const ALL: &str = "all";
+/// The wall time after which a seed without a result is ended. A real cluster takes minutes for a seed on a
+/// slow machine, and the tracer itself notices a program that spins.
+const SEED_TIMEOUT: Duration = Duration::from_secs(60);
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// A sweep of one scenario.
 struct Order<'a> {
@@ -73,38 +79,14 @@ struct Order<'a> {
     findings: Arc<Mutex<Findings>>,
 }
 
-/// A sweep as it goes: shared with the interrupt, which may have to speak for it.
-struct Board {
-    asked: String,
-    replayed: Vec<Replayed>,
-    other: Option<OtherBuild>,
-    recorded: Option<Origin>,
-    program: &'static str,
-    scenario: Arc<Scenario>,
-    args: Arc<Sweep>,
-    seeds: Seeds,
-    /// Finished seeds that are not told yet, for one before them is not finished.
-    ready: Lines,
-    /// The seed to tell next is not below this one.
-    next: u64,
-    fresh: u64,
-    ledger: Ledger,
-    tally: Tally,
-    notes: Vec<String>,
-    progress: Progress,
-    begun: Instant,
-    trouble: Option<Failure>,
-    page: Option<Arc<Mutex<SweepPage>>>,
-    findings: Arc<Mutex<Findings>>,
-}
-
 /// Sweeps one scenario, or all of them one after the other.
 pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
     let names = match args.scenario.as_str() {
         ALL => session.library.scenario_names(),
         one => vec![one.to_string()],
     };
-    let page = args.report.as_ref().map(|path| SweepPage::new(path, session.registry, names.len()));
+    let page =
+        args.runner.report.as_ref().map(|path| SweepPage::new(path, session.registry, names.len()));
     let page = page.transpose()?.map(|page| Arc::new(Mutex::new(page)));
     let findings =
         Arc::new(Mutex::new(Findings::new(session, &args.findings, args.scenario == ALL)?));
@@ -117,7 +99,7 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
         let options = session.options(&scenario, Some(0), &args.changes, trace(args.coverage))?;
         let options = Options { explore: explored(args, &scenario, session)?, ..options };
         let range = args.seeds.clone().unwrap_or(0..scenario.ci.seeds);
-        let shard = args.shard.unwrap_or_default();
+        let shard = args.runner.shard.unwrap_or_default();
         let seeds = match listed.as_ref().zip(args.seeds_from.as_ref()) {
             Some((text, path)) => Seeds::listed(text, &scenario.name, shard)
                 .map_err(|why| Failure::data(format!("{}:{why}", path.display())))?,
@@ -198,8 +180,11 @@ impl Order<'_> {
             board.finish(exit::INTERRUPTED);
             std::process::exit(exit::INTERRUPTED);
         });
-        let fleet =
-            Fleet { launch: self.launch(), jobs: jobs(self.args.jobs), stop: interrupt.stop() };
+        let fleet = Fleet {
+            launch: self.launch(),
+            jobs: jobs(self.args.runner.jobs),
+            stop: interrupt.stop(),
+        };
         let done = lock(&board).ready.keys().copied().collect();
         let name = &self.scenario.name;
         let tasks = SeedTasks::new(name, self.seeds.clone(), done, self.until());
@@ -207,6 +192,8 @@ impl Order<'_> {
             let mut board = lock(&board);
             if let Err(failure) = board.hear(news) {
                 board.trouble.get_or_insert(failure);
+            }
+            if board.trouble.is_some() || board.is_misconfigured {
                 interrupt.stop().store(true, Ordering::SeqCst);
             }
         });
@@ -220,18 +207,29 @@ impl Order<'_> {
             board.finish(exit::INTERRUPTED);
             return Ok(exit::INTERRUPTED);
         }
+        // The next scenario of `all` runs whatever stopped this one.
+        interrupt.stop().store(false, Ordering::SeqCst);
         board.tell(u64::MAX);
-        board.tally.cut_short = board.tally.seeds < self.seeds.count();
+        board.tally.cut_short = !board.is_misconfigured && board.tally.seeds < self.seeds.count();
+        board.tally.partial |= board.is_misconfigured;
         if let Err(failure) = board.ledger.tidy() {
             return Err(board.give_up(failure));
         }
         let code = board.code();
-        Ok(board.finish(code))
+        let code = board.finish(code);
+        let failure = board.tally.failures.iter().find(|failed| failed.has_story());
+        let seed = failure.map(|failed| failed.seed);
+        drop(board);
+        if let Some(seed) = seed.filter(|_| self.args.is_storm && self.args.format == Format::Human)
+        {
+            out(&crate::run::report(self.session, &self.asked, &self.args.changes, seed)?);
+        }
+        Ok(code)
     }
 
     fn board(&self) -> Result<Board, Failure> {
         let (dir, foreign) = self.folder();
-        let foreign = match (self.args.resume, self.first) {
+        let foreign = match (self.args.runner.resume, self.first) {
             (false, _) => foreign,
             (true, true) => Foreign::Demand,
             // A sweep of all scenarios may have been ended before it came to this one.
@@ -264,7 +262,8 @@ impl Order<'_> {
             Some(_) => Vec::new(),
             None => kept::replay(self.session, &self.asked, &self.scenario, self.args.keep)?,
         };
-        let mut tally = Tally::of(self.seeds.shard.of, self.args.unknown_max);
+        let mut tally = Tally::of(self.seeds.shard.of, self.args.runner.tolerance);
+        tally.is_cure = self.session.is_cure(&self.asked, &self.scenario);
         (tally.known, tally.new_only) =
             (lock(&self.findings).known().clone(), self.args.findings.new_only);
         tally.partial = self.seeds.listed.is_some();
@@ -285,6 +284,7 @@ impl Order<'_> {
             tally,
             notes: Vec::new(),
             begun: Instant::now(),
+            is_misconfigured: false,
             trouble: None,
             page: self.page.clone(),
             findings: self.findings.clone(),
@@ -335,7 +335,7 @@ impl Order<'_> {
 
     fn folder(&self) -> (PathBuf, Foreign) {
         let name = &self.scenario.name;
-        match &self.args.out {
+        match &self.args.runner.out {
             Some(dir) if self.args.scenario == ALL => (dir.join(name), Foreign::Refuse),
             Some(dir) => (dir.clone(), Foreign::Refuse),
             None => {
@@ -358,13 +358,14 @@ impl Order<'_> {
     }
 
     fn launch(&self) -> Launch {
-        let memory = format!("{}B", self.args.memory.0);
+        let memory = format!("{}B", self.args.runner.memory.0);
         let mut arguments = vec!["worker".to_string(), self.asked.clone()];
         arguments.extend(["--memory".to_string(), memory]);
         arguments.extend(exploring(&self.options));
         arguments.extend(self.args.changes.arguments());
         let contents = contents(&self.scenario, &self.options);
-        Launch { arguments, contents, patience: self.args.patience }
+        let usual = if has_programs(&self.scenario) { PROGRAM_TIMEOUT } else { SEED_TIMEOUT };
+        Launch { arguments, contents, patience: self.args.runner.patience.unwrap_or(usual) }
     }
 
     fn until(&self) -> Option<Instant> {
@@ -373,109 +374,5 @@ impl Order<'_> {
                 && self.args.seeds.is_none()
                 && self.seeds.listed.is_none());
         bounded.then(|| Instant::now() + Duration::from_secs(self.scenario.ci.seconds))
-    }
-}
-
-impl Board {
-    fn hear(&mut self, news: News<(u64, Value)>) -> Result<(), Failure> {
-        match news {
-            News::Result((seed, line)) => self.take(seed, &line),
-            News::Trouble(failure) => Err(failure),
-            News::Note(note) => {
-                self.progress.clear();
-                err(&note);
-                Ok(())
-            }
-        }
-    }
-
-    /// A seed that was finished just now.
-    fn take(&mut self, seed: u64, line: &Value) -> Result<(), Failure> {
-        let text = line.to_string();
-        self.ledger.append(&text)?;
-        self.ready.insert(seed, text);
-        while let Some(next) = self.seeds.next(self.next).filter(|s| self.ready.contains_key(s)) {
-            self.tell(next.saturating_add(1));
-        }
-        self.fresh += 1;
-        self.progress.tick(self.fresh, self.tally.failed);
-        Ok(())
-    }
-
-    /// Tells the finished seeds before this one, in their order.
-    fn tell(&mut self, before: u64) {
-        let later = self.ready.split_off(&before);
-        for text in std::mem::replace(&mut self.ready, later).into_values() {
-            let line = serde_json::from_str(&text).unwrap_or_default();
-            self.tally.add(&line);
-            if self.args.format == Format::Json {
-                self.progress.clear();
-                out(&format!("{text}\n"));
-            }
-        }
-        self.next = before;
-    }
-
-    /// What seeds and kept plans come to.
-    fn code(&self) -> i32 {
-        worst([self.tally.exit_code(&self.scenario), kept::code(&self.replayed)])
-    }
-
-    /// The end of a sweep that cannot go on: what was finished is told, and is kept.
-    fn give_up(&mut self, failure: Failure) -> Failure {
-        self.finish(failure.code);
-        let (kept, all) = (self.tally.seeds, self.seeds.count());
-        Failure { text: format!("{}; {kept} of {all} seeds are kept", failure.text), ..failure }
-    }
-
-    /// Prints the summary and writes the page. Returns the exit code, with that of a page that failed.
-    fn finish(&mut self, code: i32) -> i32 {
-        self.tell(u64::MAX);
-        self.progress.clear();
-        let seconds = self.begun.elapsed().as_secs_f64();
-        let origin =
-            self.other.as_ref().map_or_else(|| Origin::here(&self.scenario), |o| o.origin.clone());
-        let passed = self.tally.seeds - self.tally.failed;
-        let warning = self.recorded.as_ref().filter(|_| passed > 0).map(|recorded| {
-            recorded
-                .not_reproduced(&format!("the failure of {passed} of the listed seeds"), &origin)
-        });
-        warning.iter().for_each(|warning| err(warning));
-        let summary = |paint| Summary {
-            kept: kept::told(&self.replayed, paint),
-            asked: &self.asked,
-            program: self.program,
-            scenario: &self.scenario,
-            changes: &self.args.changes,
-            seeds: self.seeds.clone(),
-            tally: &self.tally,
-            notes: &self.notes,
-            code,
-            origin: Some(origin.clone()),
-            warning: warning.as_deref(),
-        };
-        let written = self.page.as_ref().map(|page| lock(page).add(&summary(Paint::Off)));
-        // A sweep that was ended from outside has failed as a whole.
-        let ended = if code == self.code() { exit::OK } else { code };
-        let whole =
-            worst([self.tally.whole_code(&self.scenario), kept::code(&self.replayed), ended]);
-        let found = lock(&self.findings).add(&summary(Paint::Off), seconds, whole);
-        out(&match self.args.format {
-            Format::Json => {
-                let mut summary = self.tally.summary(&self.scenario, seconds, code);
-                summary["summary"]["kept"] = kept::json(&self.replayed);
-                summary["summary"]["origin"] = serde_json::json!(origin);
-                other_build::tell(&mut summary, self.other.as_ref());
-                format!("{summary}\n")
-            }
-            Format::Human => summary(Paint::stdout()).render(seconds, &self.ledger.path),
-        });
-        match written.unwrap_or(Ok(())).and(found) {
-            Err(failure) => {
-                err(&format!("error: {}\n", failure.text));
-                worst([code, failure.code])
-            }
-            Ok(()) => code,
-        }
     }
 }

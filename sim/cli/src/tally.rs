@@ -1,31 +1,23 @@
 //! What many seeds came to. A tally is fed with the JSON lines of runs, be they fresh or kept from an
 //! earlier sweep, so that a resumed sweep sums up to the same text as one that was never interrupted.
 //!
-//! In JSON: `{summary: {scenario, seeds, failed, shown, vacuous, unknown, flaky, again, branches,
-//! sometimes: [{name, count, seeds}], faults: [{kind, drawn, fired, effects}], idle: [{kind, why,
-//! count}], measures: {name: {unit, p50, max, seeds_nonzero}}, upper_bound_95, seconds, cut_short,
-//! interrupted, kinds, coverage, exit}}`.
-//! `seeds` counts finished seeds, `seeds_nonzero` those in which a count was 1 or
-//! more (null for other units); `upper_bound_95` is null once a seed has failed; `cut_short` is true if
-//! time ran out before the seeds did; `again` counts seeds that were run twice, and `flaky` those of
-//! them whose runs differ. `sometimes` and `faults` include what happened in branches; a seed is one
-//! seed there, however many of its branches got to a `sometimes`.
-//!
-//! A seed that a check could not decide is `unknown` and no failure; too large a share of them is (exit 6).
-//! The rate that a clean sweep excludes counts only what was decided. A seed that could not be run at all
-//! has the same verdict and no digest, and is a failure.
+//! A seed that is `unknown` or `vacuous` is neither a pass nor a failure; too large a share of either fails
+//! the sweep (exit 6). The rate that a clean sweep excludes counts only passes. A seed with a mistake in the
+//! test is a failure, and so is one that could not be run at all, which is `unknown` and has no digest.
 //!
 //! A scenario with `[shows]` is shown by a sweep when its share of seeds shows it; a single seed that does
 //! not is no failure then. A `sometimes` that no seed reached fails only a sweep of the size that the
 //! scenario asks CI for, and so do faults none of which had an effect in any seed.
 
+mod json;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::unit::Ratio;
 use kernel::outcome::{Class, Verdict, exit};
 use kernel::scenario::Scenario;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
+use crate::args::Tolerance;
 use crate::coverage::Coverage;
 use crate::findings::kind::{Kind, place};
 use crate::session::worst;
@@ -41,9 +33,6 @@ const EXAMPLE_CHARS_MAX: usize = 400;
 /// Seeds that did not show what they should, or were not decided, and are remembered by name.
 const UNSHOWN_MAX: usize = 5;
 
-/// This share of seeds may be `unknown`.
-const UNKNOWN_MAX: Ratio = Ratio(10_000);
-
 /// A seed that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failed {
@@ -57,6 +46,13 @@ pub struct Failed {
     pub text: Option<String>,
     /// The branch of the seed that failed; `None` if the seed itself did.
     pub branch: Option<String>,
+}
+
+impl Failed {
+    /// Whether running the seed again shows a violation, as opposed to a mistake or a dead worker.
+    pub fn has_story(&self) -> bool {
+        self.text.is_none() && Class::ALL.iter().any(|class| class.word() == self.what)
+    }
 }
 
 /// Seeds that failed in one class and by one check.
@@ -112,6 +108,29 @@ pub struct Spread<'a> {
     pub seeds_nonzero: Option<usize>,
 }
 
+/// Seeds that neither passed nor failed.
+#[derive(Clone, Debug, Default)]
+pub struct Inconclusive {
+    /// How many.
+    pub seeds: u64,
+    /// The first of them.
+    pub first: Vec<u64>,
+    /// Why the very first one has no verdict.
+    pub reason: Option<String>,
+}
+
+impl Inconclusive {
+    fn add(&mut self, run: &Value) {
+        if self.seeds == 0 {
+            self.reason = run["undecided"][0].as_str().map(str::to_string);
+        }
+        self.seeds += 1;
+        if self.first.len() < UNSHOWN_MAX {
+            self.first.push(run["seed"].as_u64().unwrap_or_default());
+        }
+    }
+}
+
 /// Sums over seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
@@ -140,9 +159,15 @@ pub struct Tally {
     /// In which states faults met nodes, where runs tell that.
     pub coverage: Coverage,
     /// Seeds that a check could not decide.
-    pub unknown: u64,
-    /// The first of them.
-    pub undecided: Vec<u64>,
+    pub unknown: Inconclusive,
+    /// Seeds in which too little happened, without a mistake in the test.
+    pub starved: Inconclusive,
+    /// The first mistake in the test that a seed found.
+    pub mistake: Option<String>,
+    /// What the seeds that passed have checked: a phrase and its sum.
+    pub checked: Vec<(String, u64)>,
+    /// Whether the scenario is the cure of another, and so may avoid that one's faults altogether.
+    pub is_cure: bool,
     /// Seeds that were run twice.
     pub again: u64,
     /// Seeds whose two runs differ.
@@ -157,17 +182,17 @@ pub struct Tally {
     pub faults: BTreeMap<String, Acts>,
     /// Lines of plans that did nothing, by kind of fault and reason.
     pub idle: BTreeMap<String, BTreeMap<String, u64>>,
-    /// `None`: `UNKNOWN_MAX`.
-    unknown_max: Option<Ratio>,
+    /// How many seeds may be `unknown` or starved.
+    pub tolerance: Tolerance,
     /// Machines that share the sweep; 0 for one that shares it with nobody.
     shards: u64,
     measures: BTreeMap<String, (String, Vec<f64>)>,
 }
 
 impl Tally {
-    /// Nothing yet: of one of so many shards, of which this share may be `unknown`.
-    pub fn of(shards: u64, unknown_max: Ratio) -> Tally {
-        Tally { unknown_max: Some(unknown_max), shards, ..Tally::default() }
+    /// Nothing yet: of one of so many shards, under this tolerance.
+    pub fn of(shards: u64, tolerance: Tolerance) -> Tally {
+        Tally { tolerance, shards, ..Tally::default() }
     }
 
     /// Adds a run's JSON object.
@@ -185,16 +210,7 @@ impl Tally {
         let branches = run["branches"].as_array().map_or(0, Vec::len) as u64;
         self.branches.0 += branches;
         self.branches.1 += u64::from(branches > 0);
-        let code = code(verdict, class);
-        if verdict == Verdict::Unknown.word() && !word("digest").is_empty() {
-            self.unknown += 1;
-            if self.undecided.len() < UNSHOWN_MAX {
-                self.undecided.push(run["seed"].as_u64().unwrap_or_default());
-            }
-        } else if code != exit::OK && verdict != Verdict::NotShown.word() {
-            self.failed += 1;
-            self.remember(run, failed(run, verdict, class), code);
-        }
+        self.add_verdict(run, verdict, class);
         self.coverage.add(run);
         for idle in run["idle"].as_array().into_iter().flatten() {
             let reasons = self.idle.entry(text(&idle["kind"])).or_default();
@@ -225,10 +241,39 @@ impl Tally {
         }
     }
 
+    fn add_verdict(&mut self, run: &Value, verdict: &str, class: &str) {
+        let code = code(verdict, class);
+        let mistake = run["mistake"]["text"].as_str().filter(|_| code == exit::VACUOUS);
+        let is_inconclusive = mistake.is_none() && run["digest"] != "";
+        if is_inconclusive && verdict == Verdict::Unknown.word() {
+            self.unknown.add(run);
+        } else if is_inconclusive && verdict == Verdict::Vacuous.word() {
+            self.starved.add(run);
+        } else if code != exit::OK && verdict != Verdict::NotShown.word() {
+            self.failed += 1;
+            self.mistake = self.mistake.take().or(mistake.map(str::to_string));
+            self.remember(run, failed(run, verdict, class), code);
+        } else {
+            for checked in run["checked"].as_array().into_iter().flatten() {
+                let what = text(&checked["what"]);
+                let count = checked["count"].as_u64().unwrap_or_default();
+                match self.checked.iter_mut().find(|(known, _)| *known == what) {
+                    Some((_, sum)) => *sum += count,
+                    None => self.checked.push((what, count)),
+                }
+            }
+        }
+    }
+
+    /// Seeds that tested something and did not fail.
+    pub fn passed(&self) -> u64 {
+        self.seeds - self.failed - self.unknown.seeds - self.starved.seeds
+    }
+
     fn remember(&mut self, run: &Value, failed: Failed, code: i32) {
         let first = &run["violations"][0];
         let at_ns = first["at_ns"].as_u64().or(run["virtual_ns"].as_u64()).unwrap_or_default();
-        let said = clipped(&text(&first["text"]), EXAMPLE_CHARS_MAX);
+        let said = clipped(&reason(run), EXAMPLE_CHARS_MAX);
         let (class, check) = (failed.what.clone(), failed.check.clone());
         let alike = self.alike.entry((class.clone(), check.clone())).or_default();
         let kind = Kind { scenario: text(&run["scenario"]), class, check, place: place(&said) };
@@ -254,7 +299,7 @@ impl Tally {
     pub fn share_reached(&self, scenario: &Scenario) -> Option<bool> {
         let shows = scenario.shows.as_ref()?;
         let (shown, share) = (u128::from(self.shown), u128::from(shows.share.0));
-        Some(shown * 1_000_000 >= share * u128::from(self.seeds))
+        Some(shown * 1_000_000 >= share * u128::from(self.seeds - self.starved.seeds))
     }
 
     /// `sometimes` checks that no seed reached, if the sweep was large enough to say so.
@@ -269,7 +314,8 @@ impl Tally {
     /// sweep was large enough to say so.
     pub fn harmless(&self, scenario: &Scenario) -> bool {
         let sum = |i: usize| self.faults.values().map(|acts| acts[i]).sum::<u64>();
-        !self.partial && self.seeds >= scenario.ci.seeds && sum(0) > 0 && sum(2) == 0
+        let is_large = !self.partial && self.seeds >= scenario.ci.seeds;
+        is_large && !self.is_cure && sum(0) > 0 && sum(2) == 0
     }
 
     /// Whether time ran out before as many seeds had finished as the scenario asks CI for; of a shard its
@@ -286,7 +332,9 @@ impl Tally {
     /// What it would be if no seed had failed.
     pub fn whole_code(&self, scenario: &Scenario) -> i32 {
         let mut codes = Vec::new();
-        codes.extend(self.undecided_too_often().then_some(exit::VACUOUS));
+        codes.extend(
+            (self.undecided_too_often() || self.starved_too_often()).then_some(exit::VACUOUS),
+        );
         if self.too_few(scenario) {
             codes.push(exit::LIMIT);
         }
@@ -303,20 +351,24 @@ impl Tally {
 
     /// The failure rate that a clean sweep excludes with 95 % confidence.
     pub fn upper_bound(&self) -> Option<f64> {
-        let decided = self.seeds - self.unknown;
+        let decided = self.passed();
         let clean = self.failed == 0 && decided > 0 && !self.partial;
         clean.then(|| 1.0 - 0.05f64.powf(1.0 / decided as f64))
     }
 
-    /// The share of seeds that may be undecided.
-    pub fn tolerated(&self) -> Ratio {
-        self.unknown_max.unwrap_or(UNKNOWN_MAX)
-    }
-
     /// Whether more seeds are undecided than is tolerated.
     pub fn undecided_too_often(&self) -> bool {
-        let (unknown, most) = (u128::from(self.unknown), u128::from(self.tolerated().0));
-        unknown * 1_000_000 > most * u128::from(self.seeds)
+        let most = u128::from(self.tolerance.unknown_max.0);
+        u128::from(self.unknown.seeds) * 1_000_000 > most * u128::from(self.seeds)
+    }
+
+    /// Whether more seeds were starved than is tolerated. The share is rounded up, so that one seed does not
+    /// fail a small sweep; but some seed has to test something.
+    pub fn starved_too_often(&self) -> bool {
+        let starved = self.starved.seeds;
+        let most = u128::from(self.tolerance.vacuous_max.0) * u128::from(self.seeds);
+        u128::from(starved) > most.div_ceil(1_000_000)
+            || (starved > 0 && self.passed() + self.failed == 0)
     }
 
     /// A measure over all seeds.
@@ -329,65 +381,19 @@ impl Tally {
         let seeds_nonzero = (unit == "count").then_some(nonzero);
         Some(Spread { p50, max: *sorted.last()?, unit, seeds: values.len(), seeds_nonzero })
     }
-
-    /// The summary as JSON.
-    pub fn summary(&self, scenario: &Scenario, seconds: f64, code: i32) -> Value {
-        let sometimes: Vec<Value> = self
-            .sometimes
-            .iter()
-            .map(|(name, r)| json!({"name": name, "count": r.count, "seeds": r.seeds}))
-            .collect();
-        let fault = |(kind, acts): (&String, &Acts)| {
-            let [drawn, fired, effects] = acts;
-            json!({"kind": kind, "drawn": drawn, "fired": fired, "effects": effects})
-        };
-        let idle = self.idle.iter().flat_map(|(kind, reasons)| {
-            let one = move |(why, count)| json!({"kind": kind, "why": why, "count": count});
-            reasons.iter().map(one)
-        });
-        let measures: Map<String, Value> = self
-            .measures
-            .keys()
-            .filter_map(|name| {
-                let Spread { p50, max, unit, seeds_nonzero, .. } = self.measure(name)?;
-                let spread =
-                    json!({"unit": unit, "p50": p50, "max": max, "seeds_nonzero": seeds_nonzero});
-                Some((name.clone(), spread))
-            })
-            .collect();
-        let kind = |(kind, kindred): (&Kind, &Kindred)| {
-            json!({
-                "class": kind.class, "check": kind.check, "place": kind.place, "seeds": kindred.seeds.len(),
-                "first_seed": kindred.seeds[0], "seen_before": self.known.contains(kind),
-            })
-        };
-        json!({"summary": {
-            "kinds": self.kinds.iter().map(kind).collect::<Vec<_>>(),
-            "coverage": self.coverage.json(),
-            "scenario": scenario.name,
-            "seeds": self.seeds,
-            "failed": self.failed,
-            "shown": self.shown,
-            "vacuous": self.vacuous,
-            "unknown": self.unknown,
-            "flaky": self.flaky,
-            "again": self.again,
-            "branches": self.branches.0,
-            "sometimes": sometimes,
-            "faults": self.faults.iter().map(fault).collect::<Vec<_>>(),
-            "idle": idle.collect::<Vec<_>>(),
-            "measures": measures,
-            "upper_bound_95": self.upper_bound(),
-            "seconds": seconds,
-            "cut_short": self.cut_short,
-            "interrupted": code == exit::INTERRUPTED,
-            "exit": code,
-        }})
-    }
 }
 
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_string()
+}
+
+/// The sentence that says why a seed failed.
+fn reason(run: &Value) -> String {
+    let mistake = run["mistake"]["text"].as_str().and_then(|text| text.lines().next());
+    let violation = run["violations"][0]["text"].as_str();
+    let first =
+        if run["verdict"] == Verdict::Fail.word() { violation } else { mistake.or(violation) };
+    first.unwrap_or_default().to_string()
 }
 
 /// A seed that failed, as it is remembered.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use kernel::history::Trace;
-use kernel::outcome::exit;
+use kernel::outcome::{Examined, exit};
 use kernel::run::Options;
 use kernel::scenario::Scenario;
 
@@ -195,7 +195,8 @@ fn result(
 ) -> Result<Option<Made>, Failure> {
     let run = |scenario: &Arc<Scenario>, trace: Trace| {
         let options = Options { trace, ..Options::seed(SEED) };
-        kernel::run::run(scenario, session.registry, &options).map_err(Failure::data)
+        kernel::run::examine(scenario, session.registry, &options, Default::default())
+            .map_err(Failure::data)
     };
     let cure = session.cure(scenario)?;
     let (outcome, cure) = std::thread::scope(|scope| {
@@ -203,9 +204,11 @@ fn result(
         let outcome = run(scenario, Trace::Short);
         (outcome, cure.map(|cure| cure.join().expect("a run reports its panics")))
     });
-    let (outcome, cure) = (outcome?, cure.transpose()?);
+    let Examined { outcome, evidence, .. } = outcome?;
+    let cure = cure.transpose()?.map(|cure| cure.outcome);
     check_columns(session.registry, scenario, &outcome)?;
     let page = Page {
+        evidence: &evidence,
         cure: cure.as_ref(),
         paint: Paint::Off,
         digest: Digest::Masked,

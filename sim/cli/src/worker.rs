@@ -19,7 +19,7 @@ use clap::Args;
 use host::unit::Size;
 use kernel::branch::{self, Branch};
 use kernel::history::Trace;
-use kernel::outcome::{Outcome, exit};
+use kernel::outcome::{Examined, Outcome, exit};
 use kernel::run::Options;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
@@ -88,7 +88,7 @@ pub fn worker(session: &Session, args: &Worker) -> Result<i32, Failure> {
     say(&ready(&contents(&scenario, &options)));
     for Request { seed, again } in requests(Request::parse)? {
         let options = Options { seed, perturbed: again, ..options.clone() };
-        say(&match branch::explore(&scenario, session.registry, &options) {
+        say(&match branch::explore_examined(&scenario, session.registry, &options) {
             Ok((outcome, branches)) => told(&outcome, &branches, &options),
             Err(why) => unrun(&scenario.name, seed, ("unknown", None), &why),
         });
@@ -103,27 +103,29 @@ pub fn trace(coverage: bool) -> Trace {
 
 /// A seed's result. Of one that was branched it also tells what became of the branches, and the first that
 /// failed decides.
-fn told(outcome: &Outcome, branches: &[(Branch, Outcome)], options: &Options) -> Value {
-    let mut line = outcome.json(None);
+fn told(run: &Examined, branches: &[(Branch, Examined)], options: &Options) -> Value {
+    let mut line = run.json(None);
     if options.trace == trace(true) {
-        line["coverage"] = crate::coverage::json(outcome);
+        line["coverage"] = crate::coverage::json(&run.outcome);
     }
     if options.explore.is_none() {
         return line;
     }
-    let one = |(branch, outcome): &(Branch, Outcome)| {
+    let one = |(branch, Examined { outcome, .. }): &(Branch, Examined)| {
         let (branch, digest) = (branch.to_string(), &outcome.digest);
         json!({"branch": branch, "verdict": outcome.verdict, "digest": digest})
     };
     line["branches"] = branches.iter().map(one).collect();
     if !branches.is_empty() {
-        line["branched"] = branched(branches.iter().map(|(_, outcome)| outcome));
+        line["branched"] = branched(branches.iter().map(|(_, run)| &run.outcome));
     }
-    if let Some((branch, failed)) = branches.iter().find(|(_, outcome)| outcome.failed()) {
+    let failed = branches.iter().filter(|(_, run)| run.outcome.failed());
+    if let Some((branch, run)) = failed.min_by_key(|(_, run)| run.outcome.class.is_none()) {
         line["branch"] = json!(branch.to_string());
-        line["verdict"] = json!(failed.verdict);
-        line["class"] = json!(failed.class);
-        line["violations"] = json!(failed.violations);
+        let mut failed = run.json(None);
+        for field in ["verdict", "class", "violations", "undecided", "mistake", "operations"] {
+            line[field] = failed[field].take();
+        }
     }
     line
 }

@@ -233,10 +233,11 @@ function wheel(event) {
 function legend() {
   const entry = ([look, colour, text]) => make("span", {}, make("i", { class: look, style: `color: var(--${colour})` }), text);
   return make("div", { class: "legend soft" }, ...[
-    ["band", "leader", "leader"], ["band", "candidate", "candidate"], ["band", "down", "down"],
+    ...(run.hasRoles ? [["band", "leader", "leader"], ["band", "candidate", "candidate"]] : []), ["band", "down", "down"],
     ["thin", "warn", "paused, stalled, held up"], ["thin", "soft", "sync"], ["thin", "ink", "work"],
     ["dot", "ink", "event"], ["cross", "bad", "lost"],
     ["op", "good", "operation ok"], ["op", "bad", "failed"], ["op", "warn", "unknown"], ["op", "soft", "open"],
+    ...(run.suspects.length ? [["op", "accent", "shows the violation"]] : []),
   ].map(entry));
 }
 
@@ -259,7 +260,7 @@ function open() {
   const culprit = run.story.findLast((thing) => thing.loud && thing.at === broke?.at);
   choose((from ? things[place] : (culprit ?? broke)) ?? null);
   if (from) show(Number(from), to - from);
-  else fit(run.story);
+  else fit(run.suspects.length ? run.suspects : run.story);
 }
 
 function recolour() {

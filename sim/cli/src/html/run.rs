@@ -54,7 +54,7 @@ fn top(page: &Page<'_>) -> Sheet {
             Html::element("strong", "bad", [text(&v.check)]),
             sentence(&format!(" violated at {}: {}", seconds(v.at_ns), v.text)),
         ]),
-        None => sentence(&page.ground()),
+        None => sentence(&(page.ground() + &page.doubts())),
     };
     Sheet::new(&format!("{}, seed {}", o.scenario, o.seed))
         .badge(tone, &format!("{}{class}", capitals(o.verdict)))
@@ -116,6 +116,7 @@ fn outline(page: &Page<'_>) -> Value {
         "end": o.virtual_ns,
         "story": story.collect::<Value>(),
         "faults": faults.collect::<Value>(),
+        "operations": page.evidence.operations,
         "faults_left_out": left_out,
         "violations": o.violations.iter().map(violation).collect::<Value>(),
     })

@@ -172,7 +172,7 @@ function drawHosts() {
   }
   const tall = Math.max(1, clientHeight - 3);
   for (const op of visible("operation")) {
-    const colour = { ok: "good", failed: "bad", unknown: "warn" }[op.end] ?? "soft";
+    const colour = { ok: "good", failed: "bad", unknown: "warn", involved: "accent", impossible: "accent" }[op.end] ?? "soft";
     bar(op, lanes[op.host] - tall / 2, tall, colour, { good: 0.45, soft: 0.25 }[colour] ?? 0.6);
   }
 }

@@ -34,6 +34,11 @@ function read([kind, at, host, thread, cause, ...rest]) {
 
 const things = Object.values(reels).flatMap((reel) => reel.rows.map(read));
 
+/** Programs report no role: a host of theirs is only up or down. */
+const roles = things.filter((thing) => thing.kind === "role");
+const hasRoles = roles.some((role) => !/^(follower$|down)/.test(role.text));
+if (!hasRoles) roles.forEach((role) => (role.text = role.text.replace("follower", "up")));
+
 /** A line of the story is an event of the film, or takes the place of one that was left out. */
 const story = outline.story.map((line) => {
   const host = line.source === "phase" ? undefined : hosts.indexOf(line.host);
@@ -45,8 +50,13 @@ const story = outline.story.map((line) => {
 
 const faults = outline.faults.map((f) => ({ ...f, kind: "fault", text: `${f.word} ${f.hosts.join(",")}` }));
 const violations = outline.violations.map((v) => ({ ...v, kind: "violation", until: v.at, text: `${v.word} violated` }));
+/** The client operations behind the violation, as bars that are always drawn. */
+const suspects = outline.operations.map((op) => ({
+  kind: "operation", host: hosts.indexOf(op.host), at: op.invoked_ns, until: op.completed_ns ?? outline.end,
+  text: op.text, end: op.blamed ? "impossible" : "involved", about: op.blamed ? "No order of the operations explains it." : "",
+}));
 const byTime = (a, b) => a.at - b.at;
-things.push(...faults, ...violations);
+things.push(...faults, ...violations, ...suspects);
 things.sort(byTime);
 story.push(...violations);
 story.sort(byTime);
@@ -119,6 +129,6 @@ function leftOut() {
 }
 
 window.sheet.run = {
-  STORY, hosts, nodes, things, story, faults, violations, reels, end: Math.max(outline.end, 1e3),
+  STORY, hosts, nodes, things, story, faults, violations, suspects, hasRoles, reels, end: Math.max(outline.end, 1e3),
   causes, effects, search, facts, leftOut, grouped, instant, duration,
 };

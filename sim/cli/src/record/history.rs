@@ -1,6 +1,6 @@
 //! What clients asked and were told of keys, as Jepsen writes a history of independent registers: a map of
-//! EDN for each event. Knossos, porcupine and `judge` read that, so a verdict of ours can have a second
-//! opinion.
+//! EDN for each event. This file covers the clients of built-in nodes; the history of clients that talk to
+//! programs comes with a run's evidence.
 //!
 //! A value is the number by which its client knows it, and `nil` is no value. A range is a read of each key
 //! that it told of, and what is read back after the blackout a read that began with it. A compare-and-set

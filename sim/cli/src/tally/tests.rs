@@ -2,6 +2,9 @@
 //!
 //! Lines are written here by hand; those of real runs are summed up by the tests of sweeps.
 
+use host::unit::Ratio;
+use serde_json::json;
+
 use super::*;
 
 fn run(seed: u64, verdict: &str, class: Option<&str>, ms: f64) -> Value {
@@ -54,15 +57,36 @@ fn undecided_seeds_are_tolerated_up_to_their_share() {
     let mut tally = Tally::default();
     (0..99).for_each(|seed| tally.add(&run(seed, "pass", None, 1.0)));
     tally.add(&undecided(99));
-    assert_eq!((tally.unknown, tally.failed, tally.undecided_too_often()), (1, 0, false));
+    assert_eq!((tally.unknown.seeds, tally.failed, tally.undecided_too_often()), (1, 0, false));
     let (bound, fewer) = (tally.upper_bound().unwrap(), 1.0 - 0.05f64.powf(1.0 / 99.0));
     assert!((bound - fewer).abs() < 1e-12, "an undecided seed excludes nothing");
     tally.add(&undecided(100));
     assert!(tally.undecided_too_often());
-    tally.unknown_max = Some(Ratio(20_000));
+    tally.tolerance.unknown_max = Ratio(20_000);
     assert!(!tally.undecided_too_often());
     tally.add(&json!({"seed": 101, "verdict": "unknown", "digest": ""}));
-    assert_eq!((tally.unknown, tally.failed), (2, 1), "a seed that did not run is no tie");
+    assert_eq!((tally.unknown.seeds, tally.failed), (2, 1), "a seed that did not run is no tie");
+}
+
+#[test]
+fn starved_seeds_are_no_passes_and_are_tolerated_up_to_their_share() {
+    let starved = |seed| json!({"seed": seed, "verdict": "vacuous", "digest": "ab"});
+    let mut tally = Tally::default();
+    tally.add(&starved(0));
+    assert!(tally.starved_too_often(), "no seed has tested anything");
+    (1..5).for_each(|seed| tally.add(&run(seed, "pass", None, 1.0)));
+    assert_eq!((tally.passed(), tally.failed, tally.starved_too_often()), (4, 0, false));
+    tally.add(&starved(5));
+    assert!(tally.starved_too_often());
+}
+
+#[test]
+fn one_seed_with_a_mistake_in_the_test_fails_a_large_sweep() {
+    let mut tally = Tally::default();
+    (0..999).for_each(|seed| tally.add(&run(seed, "pass", None, 1.0)));
+    let mistake = json!({"kind": "client_output", "text": "not JSON"});
+    tally.add(&json!({"seed": 999, "verdict": "unknown", "digest": "ab", "mistake": mistake}));
+    assert_eq!((worst(tally.codes()), tally.mistake.as_deref()), (exit::VACUOUS, Some("not JSON")));
 }
 
 #[test]
