@@ -7,6 +7,7 @@ mod broken;
 mod broker_loads;
 mod bystander;
 mod claims;
+mod clients;
 mod compare;
 mod cuts;
 mod elections;

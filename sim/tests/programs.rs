@@ -16,7 +16,7 @@ fn conform() -> PathBuf {
 }
 
 /// Whether an optional tool works, judged by running `probe`. If it does not, the caller returns early.
-fn tool_works(probe: &[&str]) -> bool {
+pub fn tool_works(probe: &[&str]) -> bool {
     let error = match Command::new(probe[0]).args(&probe[1..]).output() {
         Ok(output) if output.status.success() => return true,
         Ok(output) => format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)),

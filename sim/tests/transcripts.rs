@@ -74,7 +74,7 @@ fn the_first_scenario_of_the_manual_strikes_twice() {
         stdout(&output)
     };
     let (whole, early) = (page(&[]), page(&["--set", "duration=10s"]));
-    assert!(whole.contains("2 faults struck") && !whole.contains("over after"), "{whole}");
+    assert!(whole.contains("2 faults injected") && !whole.contains("over after"), "{whole}");
     assert!(early.contains("for 60000.000 ms   over after "), "{early}");
 }
 

@@ -1,0 +1,360 @@
+//! Verdicts on programs and their clients: a pass has checked something, a failure is a bug in the server,
+//! and a mistake in the test is named as one. Most clients here are scripts that report a fixed history.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+use crate::pages;
+use crate::program::{command, json_lines, root, scratch};
+use crate::programs::tool_works;
+
+/// A directory in which a test writes its files and runs the program.
+struct Lab(PathBuf);
+
+/// What a command printed to stdout and stderr, with white space collapsed, and its exit code.
+struct Said {
+    code: i32,
+    raw: String,
+    text: String,
+}
+
+impl Said {
+    #[track_caller]
+    fn expect(&self, code: i32, phrases: &[&str]) {
+        assert_eq!(self.code, code, "{}", self.raw);
+        for phrase in phrases {
+            assert!(self.text.contains(phrase), "`{phrase}` is missing:\n{}", self.raw);
+        }
+    }
+}
+
+impl Lab {
+    fn new(name: &str) -> Lab {
+        Lab(scratch(&format!("clients_{name}")))
+    }
+
+    fn file(&self, name: &str, text: &str) -> &Lab {
+        fs::write(self.0.join(name), text).unwrap();
+        fs::set_permissions(self.0.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+        self
+    }
+
+    /// Writes `client.sh`, which prints these lines in each phase, each with a write of its own.
+    fn client(&self, load: &[&str], after: &[&str]) -> &Lab {
+        let echo = |lines: &[&str]| -> String {
+            let quoted = lines.iter().map(|line| line.replace('\'', r"'\''"));
+            quoted.map(|line| format!("printf '%s\\n' '{line}'\n")).collect()
+        };
+        let (load, after) = (echo(load), echo(after));
+        let script =
+            format!("#!/bin/sh\nif [ $WAVETANK_PHASE = load ]; then :\n{load}else :\n{after}fi\n");
+        self.file("client.sh", &script)
+    }
+
+    /// Writes `test.toml`: one host runs `server`, and one client runs `client.sh` once.
+    fn scenario(&self, server: &str, more: &str) -> &Lab {
+        let text = format!(
+            "title = 'test'\nprofile = 'ssd_lan'\nduration = '3s'\n[cluster]\nhosts = 1\n\
+             program = '''{server}'''\n[[workload]]\nkind = 'program'\nrun = './client.sh'\ncount = 1\n{more}"
+        );
+        self.file("test.toml", &text)
+    }
+
+    /// Runs a command line whose words are separated by spaces.
+    fn run(&self, line: &str) -> Said {
+        let words: Vec<&str> = line.split(' ').collect();
+        let output =
+            command(&self.0, &words).env("WAVETANK_STATE", self.0.join("state")).output().unwrap();
+        let raw = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let text = raw.split_whitespace().collect::<Vec<_>>().join(" ");
+        Said { code: output.status.code().unwrap(), raw, text }
+    }
+
+    fn json(&self, line: &str) -> Vec<Value> {
+        json_lines(self.run(line).raw.as_bytes())
+    }
+}
+
+const IDLE: &str = "sleep 1000";
+const DURABLE: &str = "[check]\nalways = ['acked_durable']\n";
+const WRITE: &str = r#"{"f": "write", "key": "a", "in": "paid"}"#;
+const READ: &str = r#"{"f": "read", "key": "a", "out": "paid"}"#;
+
+fn event(kind: &str, process: u64, f: &str, value: &str) -> String {
+    format!(r#"{{"type": "{kind}", "process": {process}, "f": "{f}", "value": {value}}}"#)
+}
+
+/// Operations that run one after another: (f, argument, result).
+fn sequence(operations: &[(&str, &str, &str)]) -> Vec<String> {
+    let both = |(f, input, output): &(&str, &str, &str)| {
+        [event("invoke", 0, f, input), event("ok", 0, f, output)]
+    };
+    operations.iter().flat_map(both).collect()
+}
+
+fn lines(lines: &[String]) -> Vec<&str> {
+    lines.iter().map(String::as_str).collect()
+}
+
+#[test]
+fn a_pass_says_what_it_checked() {
+    let lab = Lab::new("pass");
+    lab.client(&[WRITE, READ], &[READ])
+        .scenario(IDLE, "[check]\nalways = ['acked_durable', 'linearizable']");
+    let checked = "1 write acknowledged, 1 read back, 2 reads linearizable";
+    lab.run("run test.toml").expect(0, &[checked, "0 faults injected", "2 checks held"]);
+    lab.run("sweep test.toml --seeds 0..3")
+        .expect(0, &["3 seeds passed: 3 writes acknowledged, 3 read back"]);
+    lab.client(&[], &[]).run("run test.toml").expect(0, &["0 operations printed by the clients"]);
+    lab.client(&[WRITE], &[]).scenario(IDLE, "[check]\nalways = []");
+    lab.run("run test.toml").expect(0, &["no check is enabled"]);
+}
+
+#[test]
+fn no_mistake_in_a_client_passes() {
+    let lab = Lab::new("mistakes");
+    lab.scenario(IDLE, DURABLE);
+    let invoke = event("invoke", 0, "write", "1");
+    let ok = event("ok", 0, "write", "1");
+    let buffered = format!("{invoke}\n{ok}");
+    let transfer = sequence(&[("transfer", "1", "1")]);
+    let cases: [(&[&str], &[&str], i32, &str); 10] = [
+        (&[WRITE], &[r#"{"f": "read", "key": "a", "out": ""}"#], 1, "the client must print null"),
+        (&[WRITE], &[], 6, r#"never read back, first c1's write "a" = "paid""#),
+        (&[WRITE], &[r#"{"f": "read", "key": "A", "out": "paid"}"#], 6, "never read back"),
+        (&[WRITE], &["{'f': 'read', 'key': 'a', 'out': None}"], 6, "'out': None}"),
+        (&[r#"{"f": "write", "key": "a", "value": 1}"#], &[READ], 6, "has no `in`"),
+        (&[READ], &[READ], 6, "no write was acknowledged"),
+        (&[&buffered], &[], 6, "flush it after each line"),
+        (&[&ok], &[], 6, "has no open operation"),
+        (&[&invoke, &invoke], &[], 6, "is still open"),
+        (&lines(&transfer), &[], 6, "transfer"),
+    ];
+    for (load, after, code, phrase) in cases {
+        lab.client(load, after).run("run test.toml").expect(code, &[phrase]);
+    }
+}
+
+#[test]
+fn a_stale_read_fails_by_default_and_is_shown_in_the_clients_terms() {
+    let lab = Lab::new("stale");
+    let history = sequence(&[
+        ("write", r#""old""#, "null"),
+        ("write", r#""new""#, "null"),
+        ("read", "null", r#""old""#),
+    ]);
+    lab.client(&lines(&history), &[]).scenario("sh -c 'echo ready; sleep 1000'", "");
+    let said = lab.run("run test.toml --keep-history kept.edn --report run.html");
+    said.expect(
+        1,
+        &[r#"stale read; c1's write "new" at 1.0"#, r#"c1 completes read -> "old""#, "n1 | ready"],
+    );
+    assert!(!said.text.contains("candidate"), "{}", said.raw);
+    assert!(fs::read_to_string(lab.0.join("run.html")).unwrap().contains(r#""blamed":true"#));
+    lab.run("judge kept.edn").expect(1, &["violated"]);
+    lab.run("run test.toml --allow-stale-reads").expect(0, &["no check is enabled"]);
+}
+
+#[test]
+fn transactions_are_checked_at_the_chosen_level() {
+    let lab = Lab::new("levels");
+    let update = |from: &str, to: &str| format!(r#"[["r", "x", {from}], ["w", "x", {to}]]"#);
+    let (first, second) = (update("null", "1"), update("null", "2"));
+    let lost_update = [
+        event("invoke", 0, "txn", &first),
+        event("invoke", 1, "txn", &second),
+        event("ok", 0, "txn", &first),
+        event("ok", 1, "txn", &second),
+    ];
+    lab.client(&lines(&lost_update), &[]).scenario(IDLE, "");
+    lab.run("run test.toml --consistency read-committed").expect(0, &["2 reads consistent"]);
+    lab.run("run test.toml --consistency snapshot-isolation")
+        .expect(1, &["consistent:", "lost-update"]);
+    lab.run("run test.toml --model sett").expect(65, &["there is no model `sett`"]);
+    lab.run("run test.toml --model set").expect(6, &["cannot be judged"]);
+}
+
+#[test]
+fn a_set_loses_an_element() {
+    let lab = Lab::new("set");
+    let adds = sequence(&[("add", "1", "1"), ("add", "2", "2")]);
+    lab.scenario(IDLE, DURABLE);
+    for (found, code, phrase) in [("[2, 1]", 0, "2 read back"), ("[1]", 1, "writes lost: 1 of 2")] {
+        let read = sequence(&[("read", "null", found)]);
+        lab.client(&lines(&adds), &lines(&read)).run("run test.toml").expect(code, &[phrase]);
+    }
+}
+
+#[test]
+fn a_users_text_stays_text() {
+    let lab = Lab::new("text");
+    let key = r#""key": "a\n::error::x\u001b[2J""#;
+    let (write, read) =
+        (format!(r#"{{"f": "write", {key}, "in": 1}}"#), format!(r#"{{"f": "read", {key}}}"#));
+    lab.client(&[&write], &[&read])
+        .scenario(r#"sh -c 'printf "\033[2J\r::error::y\n"; sleep 1000'"#, DURABLE);
+    let said = lab.run("run test.toml --trace short");
+    said.expect(1, &["::error::y"]);
+    assert!(!said.raw.contains(['\x1b', '\r']), "{:?}", said.raw);
+    assert!(said.raw.lines().all(|line| !line.trim_start().starts_with("::")), "{}", said.raw);
+}
+
+#[test]
+fn a_servers_exit_is_a_failure_unless_it_was_asked_to_stop() {
+    let lab = Lab::new("exits");
+    lab.file("client.sh", "#!/bin/sh\nsleep 2\n");
+    let stop = "[[fault]]\nkind = 'stop'\nwhen = '500ms'\nlasts = '100ms'\n";
+    for (server, more, code, phrase) in [
+        ("sleep 1000 & sleep 1.5; echo fatal; exit 1", "", 3, "exited with 1: fatal"),
+        ("sleep 1000 & exit 0", "", 0, "PASS"),
+        (r#"trap "exit 1" TERM; sleep 1000 & wait"#, stop, 0, "1 fault injected"),
+        (r#"trap "kill -SEGV $$" TERM; sleep 1000 & wait"#, stop, 3, "exited with 139"),
+        ("echo bad option; exit 2", "", 6, "even without faults: n1 exited with 2 n1 | bad option"),
+    ] {
+        lab.scenario(&format!("sh -c '{server}'"), more)
+            .run("run test.toml")
+            .expect(code, &[phrase]);
+    }
+}
+
+#[test]
+fn a_server_that_a_fault_keeps_from_starting_is_a_finding() {
+    let lab = Lab::new("first_startup");
+    lab.file("client.sh", "#!/bin/sh\nsleep 1\n");
+    let server = "sh -c 'test -e lock && exit 1; touch lock; sleep 1000'";
+    let more = "delay = '1s'\n[[fault]]\nkind = 'crash'\nwhen = '100ms'\nlasts = '100ms'\n";
+    lab.scenario(server, more).run("run test.toml").expect(3, &["exited with 1"]);
+}
+
+#[test]
+fn the_time_for_reading_back_is_not_capped() {
+    let lab = Lab::new("within");
+    let script = "#!/bin/sh\n[ $WAVETANK_PHASE = load ] || [ $(date +%s) -gt 1767225630 ] || { sleep 5; exit 1; }\n";
+    lab.file("client.sh", script)
+        .scenario(IDLE, "within = '60s'\n[check]\nalways = ['command_succeeds']");
+    lab.run("run test.toml").expect(0, &[]);
+    lab.run("run test.toml --set within=10s").expect(1, &["until `within` has passed"]);
+}
+
+#[test]
+fn a_fault_that_is_aimed_at_no_leader_tests_nothing() {
+    let lab = Lab::new("leader");
+    let fault = "[[fault]]\nkind = 'crash'\non = 'leader'\nwhen = '1ms'\nlasts = '1ms'\n";
+    lab.client(&[WRITE, READ], &[]).scenario(IDLE, fault);
+    lab.run("sweep test.toml --seeds 0..3")
+        .expect(6, &["no `program` node ever reported that role"]);
+}
+
+/// An HTTP store. Arguments: the address to bind, and whether it calls fsync.
+const STORE: &str = r#"#!/usr/bin/python3
+import http.server, os, sys
+class Store(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    def log_message(self, *_): pass
+    def reply(self, code, body=b""):
+        self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (code, len(body), body))
+    def do_PUT(self):
+        with open(self.path[1:] + ".new", "wb", buffering=0) as file:
+            file.write(self.rfile.read(int(self.headers["Content-Length"])))
+            if sys.argv[2] == "fsync": os.fsync(file.fileno())
+        os.rename(self.path[1:] + ".new", self.path[1:])
+        if sys.argv[2] == "fsync": os.fsync(directory)
+        self.reply(200)
+    def do_GET(self):
+        if os.path.exists(self.path[1:]): self.reply(200, open(self.path[1:], "rb").read())
+        else: self.reply(404)
+directory = os.open(".", os.O_RDONLY)
+print("serving", os.environ.get("GREETING"), os.path.exists("conf/seed.txt"), flush=True)
+http.server.ThreadingHTTPServer((sys.argv[1], 8080), Store).serve_forever()
+"#;
+
+#[test]
+fn a_store_without_fsync_fails_whatever_the_duration() {
+    if !tool_works(&["python3", "--version"]) {
+        return;
+    }
+    let lab = Lab::new("fsync");
+    lab.file("store.py", STORE);
+    let storm = |more: &str, how: &str| {
+        lab.run(&format!(
+            "storm --speaks http --port 8080 --clients 1 --calm {more} -- ./store.py 0.0.0.0 {how}"
+        ))
+    };
+    let cause = "The final power loss of all hosts causes it";
+    storm("--seeds 0..3", "never").expect(1, &["acknowledged writes lost", cause, "n1 | serving"]);
+    storm("--seed 0 --duration 1s", "fsync").expect(0, &["read back", "reads linearizable"]);
+    storm("--seed 0 --duration 1s --final-fault crash", "never").expect(0, &["read back"]);
+}
+
+#[test]
+fn a_wrong_setup_is_named_and_stops_the_storm() {
+    if !tool_works(&["python3", "--version"]) {
+        return;
+    }
+    let lab = Lab::new("setup");
+    lab.file("store.py", STORE).file("seed.txt", "x");
+    for (options, address, cause) in [
+        (
+            "--speaks http --port 8081",
+            "0.0.0.0",
+            "cannot connect to n1:8081 (protocol http); n1 listens on",
+        ),
+        ("--speaks http --port 8080", "127.0.0.1", "127.0.0.1:8080 (loopback"),
+        ("--speaks redis --port 8080", "0.0.0.0", "redis"),
+    ] {
+        let line = format!(
+            "storm {options} --duration 1s --clients 1 --env GREETING=hi --file seed.txt:conf/"
+        );
+        let said = lab.run(&format!("{line} -- ./store.py {address} fsync"));
+        said.expect(
+            6,
+            &[
+                "1 of 20 in",
+                "no client succeeded, even without faults",
+                cause,
+                "n1 | serving hi True",
+            ],
+        );
+    }
+}
+
+#[test]
+fn a_storm_is_a_sweep() {
+    let lab = Lab::new("sweep");
+    lab.client(&[WRITE], &[r#"{"f": "read", "key": "a"}"#]);
+    let storm = "storm --client ./client.sh --seeds 0..4 --duration 300ms --jobs 2 --set settle=5s";
+    lab.run(&format!("{storm} --junit j.xml --report r.html -- sleep 1000"))
+        .expect(1, &["4 of 4 failed"]);
+    assert!(fs::read_to_string(lab.0.join("j.xml")).unwrap().contains("acknowledged writes lost"));
+    assert!(lab.0.join("r.html").exists());
+    let runs = lab.json(&format!("{storm} --out kept --format json -- sleep 1000"));
+    assert_eq!(
+        runs.iter().map(|run| run["seed"].as_u64()).collect::<Vec<_>>(),
+        [0, 1, 2, 3].map(Some)
+    );
+    lab.run(&format!("{storm} --out kept -- sleep 1000"))
+        .expect(1, &["4 of 4 seeds are there already"]);
+    lab.client(&[WRITE], &[READ]);
+    let said = lab.run(&format!("{storm} --out kept -- sleep 1000"));
+    assert!(said.text.contains("or of the programs under test"), "{}", said.raw);
+}
+
+#[test]
+fn the_clients_of_the_manual_tell_a_durable_redis_from_a_forgetful_one() {
+    if !tool_works(&["redis-server", "--version"]) || !tool_works(&["python3", "--version"]) {
+        return;
+    }
+    let page = fs::read_to_string(root().join("sim/docs/clients.md")).unwrap();
+    let lab = Lab::new("manual");
+    for language in ["python", "bash"] {
+        lab.file("client", pages::blocks(&page, language)[0]);
+        let storm =
+            "storm --clients 2 --client ./client --duration 1s --seeds 0..2 -- redis-server";
+        let durable = lab.run(&format!("{storm} --appendonly yes --appendfsync always"));
+        durable.expect(0, &["2 seeds passed", "reads linearizable"]);
+        lab.run(&format!("{storm} --appendonly no")).expect(1, &["acknowledged writes lost"]);
+    }
+}
