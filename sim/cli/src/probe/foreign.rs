@@ -66,13 +66,33 @@ fn counted(count: u64, what: &str) -> String {
     format!("{} {what}{few}", grouped(count))
 }
 
+/// The last report in fio's output, or null if there is none. With `--status-interval` fio prints several,
+/// each cumulative. Notes, and with `normal,json` the text reports, appear between them.
+fn last_report(text: &str) -> Result<Value, String> {
+    let mut last = Value::Null;
+    let mut rest = text;
+    while let Some(start) = rest.find('{') {
+        let mut values = serde_json::Deserializer::from_str(&rest[start..]).into_iter::<Value>();
+        let length = match values.next() {
+            Some(Ok(value)) => {
+                if value["jobs"].is_array() {
+                    last = value;
+                }
+                values.byte_offset()
+            }
+            Some(Err(why)) if why.is_eof() => {
+                return Err("the output of fio is cut short".to_string());
+            }
+            // The next report begins on a line of its own.
+            _ => rest[start..].find("\n{").unwrap_or(rest.len() - start),
+        };
+        rest = &rest[start + length..];
+    }
+    Ok(last)
+}
+
 fn fio(text: &str) -> Found {
-    // Its notes stand before the object, and with `normal,json` its page does.
-    let object = &text[text.find('{').unwrap_or(0)..];
-    let all = match serde_json::Deserializer::from_str(object).into_iter::<Value>().next() {
-        Some(Err(why)) if why.is_eof() => return Err("the output of fio is cut short".to_string()),
-        first => first.and_then(Result::ok).unwrap_or_default(),
-    };
+    let all = last_report(text)?;
     let Some(jobs) = all["jobs"].as_array().filter(|jobs| !jobs.is_empty()) else {
         return Err(format!("this is not what fio prints as JSON; run: {JOB}"));
     };
@@ -90,6 +110,13 @@ fn fio(text: &str) -> Found {
     };
     let option =
         |name: &str| job["job options"][name].as_str().or(all["global options"][name].as_str());
+    if option("sync_file_range").is_some() {
+        return Err(format!(
+            "job {} times sync_file_range, which flushes neither metadata nor the disk's cache and so is \
+             no fsync; run: {JOB}",
+            job["jobname"]
+        ));
+    }
     if let Some(writes) =
         ["fsync", "fdatasync"].into_iter().filter_map(option).find(|n| !["0", "1"].contains(n))
     {
@@ -215,6 +242,21 @@ mod tests {
         let text = format!("note: queue depth is capped\n{}\ndone", json!({"jobs": jobs}));
         assert_eq!(micros(fio(&text)), [100, 2_000, 8_000]);
         assert!(fio(&text[..90]).unwrap_err().contains("cut short"));
+    }
+
+    #[test]
+    fn the_last_status_report_counts() {
+        let report = |most| json!({"jobs": [job(100_000, 300_000, most)]}).to_string();
+        let text = format!("{}\nlog: {{text}}\n{}\ndone", report(2_000_000), report(900_000_000));
+        assert_eq!(micros(fio(&text)), [100, 300, 900_000]);
+        assert!(fio(&text[..text.len() - 20]).unwrap_err().contains("cut short"));
+    }
+
+    #[test]
+    fn sync_file_range_is_refused() {
+        let options = json!({"sync_file_range": "write:1"});
+        let report = json!({"global options": options, "jobs": [job(1, 2, 3)]});
+        assert!(fio(&report.to_string()).unwrap_err().contains("times sync_file_range"));
     }
 
     #[test]
