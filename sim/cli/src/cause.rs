@@ -4,15 +4,16 @@
 //! where it climbs most lies the cause, if their intervals are apart: the faults and events of that stretch
 //! follow. `run --why` shows the same under a failure. What a scenario expects is no failure to explain.
 //!
-//! An interrupt shows the ladder as far as it was climbed. In JSON one object: `{scenario, seed, check,
-//! violated_at_ns, ladder: [{at_ns, failed, runs, share, ci: [low, high]}], knee: [from_ns, to_ns] | null}`.
+//! After an interrupt, or when `--budget` runs out, the output has the instants measured so far and says
+//! that the search is incomplete. In JSON one object: `{scenario, seed, check, violated_at_ns, ladder:
+//! [{at_ns, failed, runs, share, ci: [low, high]}], knee: [from_ns, to_ns] | null, complete}`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use host::unit::parse_duration;
-use kernel::cause::{Case, Rung, climb, knee};
+use host::unit::{parse_duration, show};
+use kernel::cause::{Case, Rung, knee, search};
 use kernel::history::Trace;
 use kernel::outcome::{Outcome, exit};
 use kernel::run::Options;
@@ -74,6 +75,30 @@ pub struct Found {
     check: String,
     violated_at: u64,
     ladder: Vec<Rung>,
+    /// Why the search ended early, if it did.
+    stopped: Option<Stopped>,
+}
+
+/// Why a search ended before it had measured every instant.
+#[derive(Clone, Copy)]
+enum Stopped {
+    Interrupted,
+    /// This wall-clock budget ran out.
+    OutOfTime(Duration),
+}
+
+impl Stopped {
+    /// A sentence for the output. `consequence` says what the result lacks.
+    fn explain(self, consequence: &str) -> String {
+        match self {
+            Stopped::Interrupted => format!("\n  The search was interrupted {consequence}.\n"),
+            Stopped::OutOfTime(budget) => format!(
+                "\n  The search ran out of time ({}) {consequence}.\n  \
+                 Run `cause` on this seed with a larger --budget.\n",
+                show(budget)
+            ),
+        }
+    }
 }
 
 /// Characters of a full bar.
@@ -135,17 +160,26 @@ pub fn find(
     let mut progress = Progress::new("cause", args.rungs + (args.rounds - 1) * args.rungs);
     let (begun, mut done) = (Instant::now(), 0);
     let late = AtomicBool::new(false);
-    let ladder =
-        climb(&case, (from, violation.at_ns), (args.rungs, args.rounds), &late, &mut |_| {
+    let searched =
+        search(&case, (from, violation.at_ns), (args.rungs, args.rounds), &late, &mut |_| {
             done += 1;
             progress.tick(done, 0);
             let enough = begun.elapsed() >= args.budget || stop.load(Ordering::SeqCst);
             late.store(enough, Ordering::SeqCst);
         });
     progress.clear();
-    let mut ladder = ladder.map_err(Failure::data)?;
+    let searched = searched.map_err(Failure::data)?;
+    let interrupted = stop.load(Ordering::SeqCst);
+    let reason = if interrupted { Stopped::Interrupted } else { Stopped::OutOfTime(args.budget) };
+    let stopped = (!searched.complete).then_some(reason);
+    let mut ladder = searched.ladder;
     ladder.sort_by_key(|rung| rung.at);
-    Ok(Some(Found { check: violation.check.clone(), violated_at: violation.at_ns, ladder }))
+    Ok(Some(Found {
+        check: violation.check.clone(),
+        violated_at: violation.at_ns,
+        ladder,
+        stopped,
+    }))
 }
 
 impl Found {
@@ -169,13 +203,20 @@ impl Found {
         }
         text.push_str(&table(rows, 4, None));
         match knee.map(|(i, j)| (self.ladder[i].at, self.ladder[j].at)) {
-            None => text.push_str(
-                "\n  No instant decides it: the share climbs by no more than chance allows.\n",
-            ),
+            None => text.push_str(&match self.stopped {
+                Some(stopped) => stopped.explain("before it found the deciding instant"),
+                None => {
+                    "\n  No instant decides it: the share climbs by no more than chance allows.\n"
+                        .to_string()
+                }
+            }),
             Some((from, to)) => {
                 let (a, b) = (instant(from), instant(to));
                 text.push_str(&format!("\n  Between {a} and {b} s\n"));
                 text.push_str(&happened(outcome, from, to, paint));
+                text.extend(
+                    self.stopped.map(|s| s.explain("before it had narrowed this interval")),
+                );
             }
         }
         text
@@ -194,6 +235,7 @@ impl Found {
             "violated_at_ns": self.violated_at,
             "ladder": self.ladder.iter().map(rung).collect::<Vec<_>>(),
             "knee": knee,
+            "complete": self.stopped.is_none(),
         })
     }
 }

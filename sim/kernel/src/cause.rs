@@ -96,11 +96,31 @@ pub fn knee(ladder: &[Rung]) -> Option<(usize, usize)> {
 /// `rounds` times in all. `on` is told of every rung; the ladder comes back in order of time.
 pub fn climb(
     case: &Case,
+    span: (Time, Time),
+    size: (u64, u64),
+    stop: &AtomicBool,
+    on: &mut dyn FnMut(&Rung),
+) -> Result<Vec<Rung>, String> {
+    search(case, span, size, stop, on).map(|search| search.ladder)
+}
+
+/// The result of [`search`].
+#[non_exhaustive]
+pub struct Search {
+    /// The instants that were measured.
+    pub ladder: Vec<Rung>,
+    /// False if `stop` ended the search while instants were left to measure.
+    pub complete: bool,
+}
+
+/// Like [`climb`], and reports whether the search was stopped early.
+pub fn search(
+    case: &Case,
     (from, to): (Time, Time),
     (rungs, rounds): (u64, u64),
     stop: &AtomicBool,
     on: &mut dyn FnMut(&Rung),
-) -> Result<Vec<Rung>, String> {
+) -> Result<Search, String> {
     let mut ladder: Vec<Rung> = Vec::new();
     let (mut low, mut high) = (from, to);
     for round in 0..rounds {
@@ -112,7 +132,7 @@ pub fn climb(
                 continue;
             }
             if stop.load(Ordering::Relaxed) {
-                return Ok(ladder);
+                return Ok(Search { ladder, complete: false });
             }
             let rung = measure(case, at)?;
             on(&rung);
@@ -125,7 +145,7 @@ pub fn climb(
             break;
         }
     }
-    Ok(ladder)
+    Ok(Search { ladder, complete: true })
 }
 
 fn measure(case: &Case, at: Time) -> Result<Rung, String> {
