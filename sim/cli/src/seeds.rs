@@ -8,6 +8,8 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use kernel::registry::unknown;
+
 /// Shards at most.
 const SHARDS_MAX: u64 = 10_000;
 
@@ -111,6 +113,41 @@ impl Seeds {
     }
 }
 
+/// Compares the scenario names in a seed list with the scenarios that are `swept` and those that are
+/// `known`. It is an error if the list has seeds and none is for a swept scenario. Otherwise the result is a
+/// warning about the first name that does not exist, if any. Both begin with a line number.
+pub fn check_names(
+    text: &str,
+    swept: &[String],
+    known: &[String],
+) -> Result<Option<String>, String> {
+    let mut any_swept = false;
+    let mut others = Vec::new();
+    for (number, line) in (1u64..).zip(text.lines()) {
+        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+        match (words.next(), words.next()) {
+            (None, _) => {}
+            (_, Some(name)) if swept.iter().all(|s| s != name) => others.push((number, name)),
+            _ => any_swept = true,
+        }
+    }
+    let misspelt = others.iter().find(|(_, name)| known.iter().all(|k| k != name));
+    let misspelt = misspelt.map(|(number, name)| {
+        let names = swept.iter().chain(known).map(String::as_str);
+        format!("{number}: {}", unknown("scenario", name, names))
+    });
+    match others.first() {
+        Some((number, name)) if !any_swept => Err(misspelt.unwrap_or_else(|| {
+            format!(
+                "{number}: this seed is for `{name}`, and no line is for `{}`, so nothing was run; to run \
+                 the listed seeds, use `sweep all`",
+                swept.join("`, `")
+            )
+        })),
+        _ => Ok(misspelt),
+    }
+}
+
 /// Parses `1/4`.
 pub fn shard(text: &str) -> Result<Shard, String> {
     let wrong =
@@ -148,6 +185,18 @@ mod tests {
         assert_eq!(listed("").unwrap().count(), 0);
         assert!(listed("1\nx").unwrap_err().starts_with("2: `x` is not a seed"));
         assert!(listed("1 2 3").unwrap_err().contains("one seed"));
+    }
+
+    #[test]
+    fn a_list_for_other_scenarios_only_is_refused() {
+        let check = |text| check_names(text, &["tiny".into()], &["swarm".into()]);
+        assert_eq!(check("# none failed\n"), Ok(None));
+        assert_eq!(check("3 swarm\n4 tiny\n"), Ok(None));
+        assert_eq!(check("3 swarm\n4\n"), Ok(None));
+        let misspelt = "2: no scenario `tniy`; did you mean `tiny`?".to_string();
+        assert_eq!(check("3 swarm\n5 tniy\n"), Err(misspelt.clone()));
+        assert_eq!(check("3 tiny\n5 tniy\n"), Ok(Some(misspelt)));
+        assert!(check("\n3 swarm\n").unwrap_err().starts_with("2: this seed is for `swarm`"));
     }
 
     #[test]

@@ -112,6 +112,7 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
     let recorded = args.seeds_from.as_deref().map(origin::read_beside).transpose()?;
     let recorded = recorded.unwrap_or_default();
     let mut orders = Vec::new();
+    let mut swept = Vec::new();
     for asked in names {
         let scenario = session.scenario(&asked, &args.changes.sets)?;
         let options = session.options(&scenario, Some(0), &args.changes, trace(args.coverage))?;
@@ -123,6 +124,7 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
                 .map_err(|why| Failure::data(format!("{}:{why}", path.display())))?,
             None => Seeds::of(range, shard),
         };
+        swept.push(scenario.name.clone());
         if listed.is_some() && seeds.count() == 0 {
             continue;
         }
@@ -141,9 +143,16 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
             findings,
         });
     }
-    if let Some(path) = args.seeds_from.as_ref().filter(|_| orders.is_empty()) {
-        err(&format!("{}: no seed to run\n", path.display()));
-        return lock(&findings).write().map(|()| exit::OK);
+    if let Some((text, path)) = listed.as_ref().zip(args.seeds_from.as_ref()) {
+        let checked = crate::seeds::check_names(text, &swept, &session.library.scenario_names());
+        let warning = checked.map_err(|why| Failure::data(format!("{}:{why}", path.display())))?;
+        if let Some(why) = warning {
+            err(&format!("warning: skipping {}:{why}\n", path.display()));
+        }
+        if orders.is_empty() {
+            err(&format!("{}: no seed to run\n", path.display()));
+            return lock(&findings).write().map(|()| exit::OK);
+        }
     }
     let interrupt = Interrupt::listen()?;
     let mut codes = Vec::new();
