@@ -45,6 +45,15 @@ impl Wait {
         }
     }
 
+    /// A note for a wait that ends at `now`, if that is before the deadline; otherwise empty.
+    fn cut_short(&self, now: Time) -> String {
+        if self.healed.is_none_or(|healed| now - healed >= self.within) {
+            return String::new();
+        }
+        let within = show(Duration::from_nanos(self.within));
+        format!("; `settle` ended the wait before {within} had passed, so raise it")
+    }
+
     /// How late a leader that came too late was.
     fn late(&self) -> Option<String> {
         let took = self.came?.saturating_sub(self.healed?);
@@ -81,7 +90,7 @@ impl LeaderWithin {
             format!("{} {what}", view.name(host))
         };
         let nodes: Vec<String> = (0..view.nodes()).map(one).collect();
-        format!("a leader; {}", nodes.join(", "))
+        format!("a leader; {}{}", nodes.join(", "), self.wait.cut_short(view.now()))
     }
 }
 
@@ -148,5 +157,12 @@ mod tests {
     #[test]
     fn a_node_that_never_spoke_is_silent() {
         assert_eq!(describe(None, 0), "silent");
+    }
+
+    #[test]
+    fn a_wait_that_ends_before_the_deadline_names_settle() {
+        let wait = Wait { healed: Some(1000), ..Wait::new(Duration::from_nanos(100)) };
+        assert!(wait.cut_short(1099).contains("`settle`"));
+        assert_eq!(wait.cut_short(1100), "");
     }
 }

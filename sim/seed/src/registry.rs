@@ -40,7 +40,7 @@ pub struct Word<T> {
     pub about: &'static str,
     /// Its parameters.
     pub fields: Vec<Field>,
-    /// Events it records, by word; nodes only.
+    /// Events it records, by word; nodes and workloads only.
     pub events: &'static [&'static [&'static str]],
     /// Deliberate defects it carries (word, what is wrong); nodes only.
     pub plants: &'static [(&'static str, &'static str)],
@@ -120,6 +120,11 @@ impl<T> Word<T> {
     pub fn with_duration_jitter(self, share: &'static str) -> Word<T> {
         Word { duration_jitter: Some(share), ..self }
     }
+}
+
+/// The events that a trigger can wait for in any scenario.
+pub(crate) fn simulator_events() -> impl Iterator<Item = &'static str> {
+    KernelEvent::WORDS.iter().chain(Moment::WORDS).chain(ClientEvent::WORDS).copied()
 }
 
 /// `; did you mean ...?`, if one of the words is near enough to be meant.
@@ -278,9 +283,7 @@ impl Registry {
     /// Every event that a trigger can wait for.
     pub fn event_words(&self) -> Vec<&'static str> {
         let nodes = self.nodes.iter().flat_map(|n| n.events.concat());
-        let kernel =
-            KernelEvent::WORDS.iter().chain(Moment::WORDS).chain(ClientEvent::WORDS).copied();
-        nodes.chain(kernel).collect()
+        nodes.chain(simulator_events()).collect()
     }
 
     /// The workload of that word.

@@ -9,6 +9,7 @@ mod promised;
 mod settings;
 pub mod sibling;
 mod storm;
+mod triggers;
 
 pub use incident::Incident;
 pub use settings::OPTIONAL_KEYS;
@@ -244,7 +245,7 @@ impl Scenario {
         let doc = &storm::renamed(doc);
         let mut reader = Reader::new(doc);
         let r = &mut reader;
-        let head: Head = r.settings("", "");
+        let mut head: Head = r.settings("", "");
         for (key, text) in [("title", &head.title), ("profile", &head.profile)] {
             if text.0.is_empty() {
                 r.problem(key, format!("a scenario needs `{key}`"));
@@ -270,6 +271,7 @@ impl Scenario {
         }
         let faults = read_faults(r, registry, (&cluster, &config), &swarm);
         let checks = promised::checks(r, registry, &cluster.node.0);
+        promised::extend_settle(r, &checks, &mut head.settle);
         let check: CheckHead = r.settings("check", "");
         let shows = read_shows(r, registry, &checks);
         let columns = r.many("measure", "columns");
@@ -390,6 +392,7 @@ fn read_faults(
     let count = r.doc.count("fault");
     let read = |i| {
         let spec = FaultSpec::read(r, registry, i, cluster.hosts, swarm)?;
+        triggers::check(r, registry, &cluster.node.0, i, &spec.when);
         let fields = registry.fault(&spec.kind)?.fields.iter().filter(|f| f.kind == Changes::KIND);
         for (name, text) in fields.filter_map(|f| spec.params.get_key_value(f.name)) {
             for changes in text.split('|').filter_map(|one| Changes::parse(one, "").ok()) {

@@ -4,6 +4,9 @@
 //! Left out: promises of loads. A node without promises has none, and a run says that nothing was watched.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+use host::unit::{parse_duration, show};
 
 use super::{CheckUse, settings};
 use crate::check::CheckSettings;
@@ -20,6 +23,20 @@ pub(super) fn checks(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec
     }
     validate(r, registry, &checks, &settings);
     checks
+}
+
+/// Raises the default `settle` to the deadline of `leader_within`, which it would otherwise cut short. A
+/// `settle` that the scenario sets is kept.
+pub(super) fn extend_settle(r: &mut Reader<'_>, checks: &[CheckUse], settle: &mut Duration) {
+    let deadlines = checks.iter().filter(|check| check.word == "leader_within");
+    let longest = deadlines.filter_map(|check| parse_duration(check.argument.as_ref()?).ok()).max();
+    let Some(deadline) = longest.filter(|deadline| deadline > settle) else { return };
+    if let Some(value) = r.effective.iter_mut().find(|e| e.key == "settle" && e.origin == "default")
+    {
+        *settle = deadline;
+        value.value = show(deadline);
+        value.origin = "deadline of leader_within".to_string();
+    }
 }
 
 /// `check.consistency` is checked by `consistent`, and overrides `linearizable`.

@@ -1,0 +1,38 @@
+//! Validates fault triggers against the scenario's node and workloads. `when = { event = WORD }` can only
+//! fire if the simulator, the node or one of the workloads records that event; the events of other kinds of
+//! nodes never occur.
+
+use crate::doc::Reader;
+use crate::plan::WhenSpec;
+use crate::registry::{Registry, simulator_events};
+
+/// Reports a problem if fault number `index` waits for an event that nothing in the scenario records.
+pub(super) fn check(
+    r: &mut Reader<'_>,
+    registry: &Registry,
+    node: &str,
+    index: usize,
+    when: &WhenSpec,
+) {
+    let (WhenSpec::Event { word, .. }, Some(node)) = (when, registry.node(node)) else { return };
+    let lists = |events: &[&[&str]]| events.concat().contains(&word.as_str());
+    let kinds =
+        r.effective.iter().filter(|e| e.key.starts_with("workload.") && e.key.ends_with(".kind"));
+    let mut workloads = kinds.filter_map(|kind| registry.workload(&kind.value));
+    if lists(node.events)
+        || simulator_events().any(|event| event == word)
+        || workloads.any(|workload| lists(workload.events))
+    {
+        return;
+    }
+    // An unknown event is reported where the trigger is parsed.
+    let Some(other) = registry.nodes.iter().find(|other| lists(other.events)) else { return };
+    let events = node.events.concat().join(", ");
+    let text = format!(
+        "this fault can never fire: `{word}` is an event of `{}` nodes; `{}` nodes record: {}",
+        other.word,
+        node.word,
+        if events.is_empty() { "no events" } else { &events }
+    );
+    r.problem(&format!("fault.{index}.when.event"), text);
+}
