@@ -8,6 +8,7 @@
 //! it is the leader that was hoped for.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use kernel::event::OpEnd;
@@ -34,11 +35,17 @@ pub const ABOUT: &str = "Asks for nothing: the load is over when so many process
                          somebody has been elected since, and nobody else for a while.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
-    Ok(Anew { clients: 1, start: move || AwaitLeader { params: params.clone() } })
+    let start = move || AwaitLeader { params: params.clone(), ..AwaitLeader::default() };
+    Ok(Anew { clients: 1, start })
 }
 
+#[derive(Default)]
 struct AwaitLeader {
     params: Params,
+    /// The deaths seen so far.
+    deaths: AtomicU64,
+    /// Whether a leader was elected after them.
+    elected: AtomicBool,
 }
 
 impl Load for AwaitLeader {
@@ -47,8 +54,10 @@ impl Load for AwaitLeader {
             client.invoked(0, "await", "leader", 0);
             for _ in 0..self.params.deaths {
                 client.event(&DEATHS).await;
+                self.deaths.fetch_add(1, Ordering::Relaxed);
             }
             client.event(&ELECTED).await;
+            self.elected.store(true, Ordering::Relaxed);
             let clock = client.host.clock();
             while clock.within(self.params.lasts, client.event(&ELECTED)).await.is_some() {}
             client.returned(0, OpEnd::Ok, 0, 0);
@@ -57,5 +66,17 @@ impl Load for AwaitLeader {
 
     fn read_back(self: Arc<Self>, _: Client) -> ClientFuture {
         Box::pin(async {})
+    }
+
+    fn untested(&self) -> Option<String> {
+        let seen = self.deaths.load(Ordering::Relaxed);
+        let wanted = self.params.deaths;
+        if seen < wanted {
+            return Some(format!(
+                "`await_leader` saw {seen} of the {wanted} crashes that `deaths` requires"
+            ));
+        }
+        let elected = self.elected.load(Ordering::Relaxed);
+        (!elected).then(|| "`await_leader` saw no election during the load".to_string())
     }
 }

@@ -426,6 +426,11 @@ impl Load for StreamLoad {
             self.compare(&client, &grid).await;
         })
     }
+
+    fn untested(&self) -> Option<String> {
+        let none_acked = lock(&self.told).iter().all(|told| told.done.is_empty());
+        none_acked.then(|| "no batch of `data_streamer` was acknowledged".to_string())
+    }
 }
 
 #[cfg(test)]

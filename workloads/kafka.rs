@@ -28,7 +28,7 @@ const SOME_DAY: i64 = 1_767_225_600_000;
 /// How long a topic's creation is tried.
 const CREATION: Duration = Duration::from_secs(60);
 /// A partition of which nothing has come for so long after a blackout cannot be read.
-const UNREADABLE: Duration = Duration::from_secs(8);
+pub(crate) const UNREADABLE: Duration = Duration::from_secs(8);
 /// The pause before a topic that was refused is asked for again.
 const UNMADE: Duration = Duration::from_millis(100);
 /// What a client that has nothing to wait for spends on a record at least.
@@ -302,6 +302,28 @@ pub(crate) fn time_ms(now: Mono) -> i64 {
 }
 
 impl Common {
+    /// Why the producers tested nothing, if no record of theirs was acknowledged.
+    pub(crate) fn untested(&self, written: &Written) -> Option<String> {
+        let topic = &self.topic.0;
+        let sent = written.partitions.load(Ordering::Relaxed) != 0;
+        if !sent && written.too_few_brokers.load(Ordering::Relaxed) {
+            let replicas = self.replicas;
+            return Some(format!(
+                "the topic `{topic}` cannot be created: `replicas` ({replicas}) exceeds `cluster.hosts`"
+            ));
+        }
+        let what = if sent { "acknowledged" } else { "sent; check that the nodes are brokers" };
+        written.progress.is_stuck().then(|| format!("no record for the topic `{topic}` was {what}"))
+    }
+
+    /// Notes the start of a producer's load, for [`Common::untested`] and for the topic's consumers.
+    pub(crate) fn declare(&self, client: &Client, written: &Written) {
+        client.declare_topic(&self.topic.0);
+        written.progress.start(client);
+        let too_few = self.replicas > client.members.all.len() as u64;
+        written.too_few_brokers.store(too_few, Ordering::Relaxed);
+    }
+
     /// Reads back all that the load has written to, partitions side by side, each until nothing more has come
     /// for a while. The first client does it for all.
     pub(crate) async fn read_back(&self, client: &Client, written: &Written) {
@@ -310,7 +332,7 @@ impl Common {
         }
         let thread = client.host.thread(IO);
         let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
-        let written = written.load(Ordering::Relaxed);
+        let written = written.partitions.load(Ordering::Relaxed);
         let back = |partition| {
             let consumer = Consumer::new(&client.host, &thread, &cluster, Patience::default());
             let (client, place) = (client.clone(), self.place(partition));

@@ -122,6 +122,7 @@ impl Produces<Params> {
         let common = &self.params.common;
         let ((least, most), drawn) = (common.sizes(), common.partitioner == Partitioner::Drawn);
         let writer = writer(client.number, 0);
+        kafka_records::submit(client, records.end - records.start);
         for record in records {
             let len = if least == most { least } else { rng.between(least, most) };
             let partition = match drawn {
@@ -147,6 +148,7 @@ impl Load for Produces<Params> {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let common = &self.params.common;
+            common.declare(&client, &self.written);
             kv::begin(&client, common.stagger).await;
             let thread = common.thread(&client);
             let cluster = common.reach(&client).await;
@@ -167,6 +169,14 @@ impl Load for Produces<Params> {
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move { self.params.common.read_back(&client, &self.written).await })
+    }
+
+    fn read_back_timeout(&self) -> Duration {
+        kafka::UNREADABLE
+    }
+
+    fn untested(&self) -> Option<String> {
+        self.params.common.untested(&self.written)
     }
 }
 

@@ -16,6 +16,7 @@ use host::settings::Text;
 use host::unit::Size;
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 
+use crate::progress::Progress;
 use crate::{Anew, kafka, kafka_records, kv};
 
 host::settings! {
@@ -52,11 +53,13 @@ pub const ABOUT: &str = "Clients that read a topic's partitions in order, while 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     kafka::good_topic(&params.topic.0)?;
     let clients = params.clients;
-    Ok(Anew { clients, start: move || KafkaConsumer { params: params.clone() } })
+    let start = move || KafkaConsumer { params: params.clone(), progress: Progress::default() };
+    Ok(Anew { clients, start })
 }
 
 struct KafkaConsumer {
     params: Params,
+    progress: Progress,
 }
 
 impl KafkaConsumer {
@@ -76,6 +79,7 @@ impl KafkaConsumer {
 impl Load for KafkaConsumer {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
+            self.progress.start(&client);
             kv::begin(&client, self.params.stagger).await;
             let clock = client.host.clock();
             let thread = client.host.thread(kafka::IO);
@@ -83,7 +87,9 @@ impl Load for KafkaConsumer {
             let consumer = Consumer::new(&client.host, &thread, &cluster, self.patience());
             let records = Arc::new(AtomicU64::new(0));
             let (its, read) = (client.clone(), records.clone());
+            let load = self.clone();
             let follow = consumer.follow(self.places(), move |fetched| {
+                load.progress.note(!fetched.records.is_empty());
                 read.fetch_add(fetched.records.len() as u64, Ordering::Relaxed);
                 kafka_records::record(&its, &fetched, false);
             });
@@ -101,5 +107,10 @@ impl Load for KafkaConsumer {
 
     fn read_back(self: Arc<Self>, _: Client) -> ClientFuture {
         Box::pin(async {})
+    }
+
+    fn untested(&self) -> Option<String> {
+        let why = self.progress.unread(&self.params.topic.0)?;
+        Some(format!("`kafka_consumer` {why}"))
     }
 }

@@ -7,7 +7,7 @@
 //! has come. Left out: members that read different topics.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::Place;
@@ -18,6 +18,7 @@ use host::settings::Text;
 use host::unit::{Ratio, Size, Span};
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 
+use crate::progress::Progress;
 use crate::{Anew, kafka, kafka_records, kv};
 
 /// How long the first client asks after a blackout.
@@ -88,11 +89,18 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
         return Err("heartbeat must be shorter than session".into());
     }
     let clients = params.clients;
-    Ok(Anew { clients, start: move || KafkaGroup { params: params.clone() } })
+    Ok(Anew {
+        clients,
+        start: move || KafkaGroup { params: params.clone(), ..KafkaGroup::default() },
+    })
 }
 
+#[derive(Default)]
 struct KafkaGroup {
     params: Params,
+    /// How many partitions the topic has; 0 until a member finds it.
+    partitions: AtomicU32,
+    progress: Progress,
 }
 
 impl KafkaGroup {
@@ -136,10 +144,12 @@ impl Load for KafkaGroup {
         Box::pin(async move {
             let clock = client.host.clock();
             let began = clock.now();
+            self.progress.start(&client);
             kv::begin(&client, self.params.stagger).await;
             let thread = client.host.thread(kafka::IO);
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
-            cluster.topic(&self.params.topic.0).await;
+            let partitions = cluster.topic(&self.params.topic.0).await;
+            self.partitions.fetch_max(partitions, Ordering::Relaxed);
             let mut member = Member::new(&client.host, &thread, &cluster, self.how(&client));
             let batches = AtomicU64::new(0);
             for life in 0.. {
@@ -151,6 +161,7 @@ impl Load for KafkaGroup {
                     stays
                 };
                 let works = |fetched: &Fetched<'_>| {
+                    self.progress.note(!fetched.records.is_empty());
                     kafka_records::record(&client, fetched, false);
                     self.takes(&client, began, batches.fetch_add(1, Ordering::Relaxed))
                 };
@@ -169,7 +180,10 @@ impl Load for KafkaGroup {
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
             let group: Arc<str> = self.params.group.0.as_str().into();
             let place = |partition| Place::new(&self.params.topic.0, partition);
-            let places: Vec<Place> = (0..self.params.partitions as u32).map(place).collect();
+            // Members commit offsets for all partitions of the topic, whatever `partitions` says.
+            let partitions =
+                self.partitions.load(Ordering::Relaxed).max(self.params.partitions as u32);
+            let places: Vec<Place> = (0..partitions).map(place).collect();
             for place in &places {
                 client.host.emit(GroupEvent::Asks { place: place.clone(), group: group.clone() });
             }
@@ -183,5 +197,14 @@ impl Load for KafkaGroup {
                 }),
             }
         })
+    }
+
+    fn read_back_timeout(&self) -> Duration {
+        UNREADABLE
+    }
+
+    fn untested(&self) -> Option<String> {
+        let why = self.progress.unread(&self.params.topic.0)?;
+        Some(format!("the group `{}` {why}", self.params.group.0))
     }
 }

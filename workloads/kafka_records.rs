@@ -7,16 +7,17 @@
 //! client are several writers.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use broker::client::{Batch, Fetched, Outcome, Urged, Witness};
-use broker::event::RecordEvent;
+use broker::event::{ProducerEvent, RecordEvent};
 use bytes::Bytes;
 use kernel::event::OpEnd;
 use kernel::workload::Client;
 
 use crate::kafka_content::{pool, starts_at};
 use crate::kv::Content;
+use crate::progress::Progress;
 
 /// Bytes of a value that say whose record it is.
 pub(crate) const HEAD: u64 = 16;
@@ -28,8 +29,19 @@ const PRODUCER_SHIFT: u32 = 32;
 /// What a record is recorded as whose value is not what was sent.
 const DAMAGED: u64 = u64::MAX;
 
-/// Which partitions of its topic a load has written to, as bits.
-pub(crate) type Written = Arc<AtomicU64>;
+/// What the producers of a load have written to its topic. Clones share it.
+pub(crate) type Written = Arc<TopicWrites>;
+
+/// See [`Written`].
+#[derive(Default)]
+pub(crate) struct TopicWrites {
+    /// The partitions to which a batch was sent, as bits.
+    pub(crate) partitions: AtomicU64,
+    /// A success is an acknowledged batch.
+    pub(crate) progress: Progress,
+    /// Whether `replicas` exceeds the number of brokers, so that the topic cannot be created.
+    pub(crate) too_few_brokers: AtomicBool,
+}
 
 /// Who is named in the records of a client's producer.
 pub(crate) fn writer(client: u64, producer: u64) -> u64 {
@@ -69,6 +81,16 @@ impl Voice {
         batch * self.producers + self.producer
     }
 
+    /// Records the batch as an operation of its client.
+    fn invoke(&self, batch: &Batch<'_>) {
+        self.client.invoked(
+            self.op(batch.number),
+            "produce",
+            &batch.place.to_string(),
+            batch.count,
+        );
+    }
+
     fn writer(&self) -> u64 {
         writer(self.client.number, self.producer)
     }
@@ -81,8 +103,8 @@ impl Witness for Voice {
 
     fn leaves(&self, batch: &Batch<'_>) {
         let Batch { place, count, .. } = *batch;
-        self.written.fetch_or(1 << (place.partition % 64), Ordering::Relaxed);
-        self.client.invoked(self.op(batch.number), "produce", &place.to_string(), count);
+        self.written.partitions.fetch_or(1 << (place.partition % 64), Ordering::Relaxed);
+        self.invoke(batch);
         self.client.host.emit(RecordEvent::Sent {
             place: place.clone(),
             client: self.writer(),
@@ -96,14 +118,18 @@ impl Witness for Voice {
 
     fn ended(&self, batch: &Batch<'_>, outcome: Outcome) {
         let Batch { place, count, attempts, .. } = *batch;
-        // Of what never left nobody has heard.
+        // A batch that expired in the queue is an operation that failed.
         if attempts == 0 {
-            return;
+            if self.skips(batch.number) {
+                return self.skipped(batch);
+            }
+            self.invoke(batch);
         }
         let (client, first) = (self.writer(), number(self.kind, place.partition, batch.first));
         let (place, acks) = (place.clone(), self.acks);
         let (event, end, version) = match outcome {
             Outcome::Acked { offset } => {
+                self.written.progress.note(true);
                 let told =
                     RecordEvent::Told { place, client, first, count, offset, acks, attempts };
                 (told, OpEnd::Ok, offset.max(0) as u64)
@@ -118,6 +144,10 @@ impl Witness for Voice {
         };
         self.client.host.emit(event);
         self.client.returned(self.op(batch.number), end, version, count);
+    }
+
+    fn skipped(&self, batch: &Batch<'_>) {
+        self.client.host.emit(ProducerEvent::Omitted { count: batch.count });
     }
 
     fn urged(&self) -> Urged {
@@ -159,6 +189,11 @@ fn runs(records: &[(i64, Bytes)]) -> Vec<Run> {
         }
     }
     runs
+}
+
+/// Records that the application is about to hand `count` records to its producer.
+pub(crate) fn submit(client: &Client, count: u64) {
+    client.host.emit(ProducerEvent::Submitted { count });
 }
 
 /// Records what a client reads.

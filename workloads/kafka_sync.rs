@@ -113,6 +113,7 @@ impl Worker {
         if self.load.params.common.interpreted() {
             self.thread.run(Work { kind: "interpreter", bytes }, || ()).await;
         }
+        kafka_records::submit(&self.client, 1);
         let room = self.producer.room(bytes).await;
         let at = asked.partition as usize % self.lanes.len();
         let (load, writer, partition) = (&self.load, self.writer, at as u32);
@@ -134,6 +135,7 @@ impl Load for Produces<Params> {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let common = &self.params.common;
+            common.declare(&client, &self.written);
             kv::begin(&client, common.stagger).await;
             let thread = common.thread(&client);
             let cluster = common.reach(&client).await;
@@ -163,5 +165,13 @@ impl Load for Produces<Params> {
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move { self.params.common.read_back(&client, &self.written).await })
+    }
+
+    fn read_back_timeout(&self) -> Duration {
+        kafka::UNREADABLE
+    }
+
+    fn untested(&self) -> Option<String> {
+        self.params.common.untested(&self.written)
     }
 }

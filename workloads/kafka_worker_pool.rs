@@ -209,6 +209,7 @@ impl Worker {
     /// are on this thread too.
     async fn send(&mut self) -> Answers {
         let records = self.load.params.records;
+        kafka_records::submit(&self.client, records);
         let mut answers = Vec::new();
         for nth in 0..records {
             // Whoever waits for the first record of a partition waits for its batch.
@@ -225,6 +226,7 @@ impl Worker {
         let records = self.load.params.records;
         for begin in (0..records).step_by(PORTION as usize) {
             let portion = PORTION.min(records - begin);
+            kafka_records::submit(&self.client, portion);
             for _ in 0..portion {
                 self.put(false).await;
             }
@@ -297,6 +299,7 @@ impl Pool {
 impl Load for Pool {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
+            self.common.declare(&client, &self.written);
             let cluster = self.common.reach(&client).await;
             let _memory = client.host.memory().claim("node", self.memory());
             let (workers, options) = (self.params.workers, self.params.options(&self.common));
@@ -324,6 +327,14 @@ impl Load for Pool {
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move { self.common.read_back(&client, &self.written).await })
+    }
+
+    fn read_back_timeout(&self) -> Duration {
+        kafka::UNREADABLE
+    }
+
+    fn untested(&self) -> Option<String> {
+        self.common.untested(&self.written)
     }
 }
 

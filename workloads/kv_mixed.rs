@@ -25,6 +25,7 @@ use store::client::{Client as Store, Found, Item, Listing, Manners, Outcome};
 
 use crate::Anew;
 use crate::kv::{self, Ledger, value_id};
+use crate::progress::Progress;
 
 host::settings! {
     /// The parameters of `kv_mixed`.
@@ -80,7 +81,12 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
 }
 
 fn load(params: &Params, sizes: (u64, u64)) -> MixedLoad {
-    MixedLoad { params: params.clone(), sizes, ledger: Ledger::default() }
+    MixedLoad {
+        params: params.clone(),
+        sizes,
+        ledger: Ledger::default(),
+        progress: Progress::default(),
+    }
 }
 
 /// What is asked for.
@@ -154,6 +160,7 @@ struct MixedLoad {
     params: Params,
     sizes: (u64, u64),
     ledger: Ledger,
+    progress: Progress,
 }
 
 /// One client at work.
@@ -221,6 +228,7 @@ impl Worker<'_> {
             }
         };
         let (end, version) = kv::end(&outcome);
+        self.load.progress.note(end == OpEnd::Ok);
         self.client.returned(op, end, version, id);
         match outcome {
             Outcome::Ok { .. } if asked.kind == Kind::Delete => self.seen.insert(key, 0),
@@ -240,6 +248,7 @@ impl Worker<'_> {
             Found::Missing => None,
             Found::Fail(_) => return self.client.returned(asked.op, OpEnd::Fail, 0, 0),
         };
+        self.load.progress.note(true);
         self.client.read(asked.op, &key, found);
         let (version, id) = found.unwrap_or((0, 0));
         self.client.returned(asked.op, OpEnd::Ok, version, id);
@@ -255,6 +264,7 @@ impl Worker<'_> {
         let (from, to, limit) = (first.as_bytes(), behind.as_bytes(), keys.len() as u32);
         match self.store.range(from, to, limit, self.load.params.within).await {
             Listing::Items { items, more } => {
+                self.load.progress.note(true);
                 let reached = reached(&keys, &items, more);
                 for key in keys.into_iter().take(reached) {
                     let item = items.iter().find(|item| item.key == key.as_bytes());
@@ -276,6 +286,7 @@ impl Worker<'_> {
         self.client.invoked(asked.op, "transfer", &member.name, 0);
         let outcome = self.store.transfer(member.id, self.load.params.within).await;
         let (end, version) = kv::end(&outcome);
+        self.load.progress.note(end == OpEnd::Ok);
         self.client.returned(asked.op, end, version, 0);
     }
 }
@@ -292,6 +303,7 @@ fn reached(keys: &[String], items: &[Item], more: bool) -> usize {
 impl Load for MixedLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
+            self.progress.start(&client);
             let store = kv::dial(&client, self.params.manners());
             let mut worker = Worker { load: &self, client: &client, store, seen: BTreeMap::new() };
             kv::begin(&client, self.params.stagger).await;
@@ -309,7 +321,15 @@ impl Load for MixedLoad {
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.ledger.read_back(&client, self.params.within * 3).await })
+        Box::pin(async move { self.ledger.read_back(&client, self.read_back_timeout()).await })
+    }
+
+    fn read_back_timeout(&self) -> Duration {
+        self.params.within * 3
+    }
+
+    fn untested(&self) -> Option<String> {
+        self.progress.is_stuck().then(|| "no operation of `kv_mixed` succeeded".to_string())
     }
 }
 

@@ -16,11 +16,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::Rng;
 use host::unit::{Ratio, Size, Span};
+use kernel::event::OpEnd;
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 use store::client::{Client as Store, Manners};
 
 use crate::Anew;
 use crate::kv::{self, Content, Ledger, value_id};
+use crate::progress::Progress;
 
 host::settings! {
     /// Whose keys are.
@@ -90,7 +92,13 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
 
 fn load(params: &Params, sizes: (u64, u64)) -> KvLoad {
     let pool = kv::pool(params.content, params.random_share);
-    KvLoad { params: params.clone(), sizes, pool, ledger: Ledger::default() }
+    KvLoad {
+        params: params.clone(),
+        sizes,
+        pool,
+        ledger: Ledger::default(),
+        progress: Progress::default(),
+    }
 }
 
 /// One operation as drawn.
@@ -108,6 +116,7 @@ struct KvLoad {
     /// What values are slices of.
     pool: Bytes,
     ledger: Ledger,
+    progress: Progress,
 }
 
 impl KvLoad {
@@ -130,6 +139,7 @@ impl KvLoad {
         let within = self.params.within;
         let outcome = store.put(put.key.as_bytes(), put.op, put.value.clone(), within).await;
         let (end, version) = kv::end(&outcome);
+        self.progress.note(end == OpEnd::Ok);
         client.returned(put.op, end, version, id);
     }
 }
@@ -137,6 +147,7 @@ impl KvLoad {
 impl Load for KvLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
+            self.progress.start(&client);
             let host = client.host.clone();
             let mut store = kv::dial(&client, self.params.manners());
             if self.params.connects_first {
@@ -160,7 +171,15 @@ impl Load for KvLoad {
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.ledger.read_back(&client, self.params.within * 3).await })
+        Box::pin(async move { self.ledger.read_back(&client, self.read_back_timeout()).await })
+    }
+
+    fn read_back_timeout(&self) -> Duration {
+        self.params.within * 3
+    }
+
+    fn untested(&self) -> Option<String> {
+        self.progress.is_stuck().then(|| "no operation of `kv_write` succeeded".to_string())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Loads. One file is one word that a scenario's `[[workload]]` may name; this list is all of them.
 //! `kv` is no word: it is what the loads on the store share; `kafka`, `kafka_content` and
 //! `kafka_records` are that for those on brokers, and `wire` for those on services that are not ours.
-//! `v8` is a heap of Node.js.
+//! `v8` is a heap of Node.js, and `admin` and `progress` track whether a load tested anything.
 //!
 //! A load is what one client after another asks for. It goes through the client library of the node
 //! that it is made for, records through its own host what it asked and was told, and knows nothing
@@ -9,14 +9,17 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use broker::event::{GroupEvent, RecordEvent};
 use host::Until;
 use kernel::registry::{Word, workload};
 use kernel::workload::{Load, Workload};
 
+mod admin;
 mod kafka;
 mod kafka_content;
 mod kafka_records;
 mod kv;
+mod progress;
 mod v8;
 mod wire;
 
@@ -28,7 +31,8 @@ macro_rules! cfg_if {
 
         /// Every workload.
         pub fn words() -> Vec<Word<Arc<dyn Workload>>> {
-            vec![$(workload(stringify!($word), $word::ABOUT, $word::make)$(.$how())?),*]
+            let words = [$(workload(stringify!($word), $word::ABOUT, $word::make)$(.$how())?),*];
+            words.into_iter().map(with_events).collect()
         }
     };
 }
@@ -51,6 +55,18 @@ cfg_if! {
         mod reconfigure;
         mod wire_put;
     }
+}
+
+/// Lists the events that a workload's clients record on any kind of node, so that a trigger may wait for
+/// them.
+fn with_events(mut word: Word<Arc<dyn Workload>>) -> Word<Arc<dyn Workload>> {
+    word.events = match word.word {
+        "program" => &[programs::ProgramEvent::WORDS],
+        "kafka_group" => &[RecordEvent::WORDS, GroupEvent::WORDS],
+        kafka if kafka.starts_with("kafka_") => &[RecordEvent::WORDS],
+        _ => &[],
+    };
+    word
 }
 
 /// A workload of so many clients, whose load is made anew for each run.

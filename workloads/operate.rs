@@ -9,11 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::settings::Setting;
+use host::unit::show;
 use host::{Event, Facts, Weight};
 use kernel::event::OpEnd;
 use kernel::workload::{Client, ClientFuture, Load, Named, Workload};
 use store::client::{Client as Store, Membership, Outcome, Target};
 
+use crate::admin::AdminRequests;
 use crate::{Anew, kv};
 
 host::settings! {
@@ -76,11 +78,27 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
     match (params.act == Act::Replace, params.by.0) {
         (true, 0) => Err("`replace` needs `by`: who takes the member's place".to_string()),
         (false, 1..) => Err("`by` goes with act = \"replace\"".to_string()),
-        _ => Ok(Anew { clients: 1, start: move || params.clone() }),
+        _ => {
+            let start =
+                move || Operator { params: params.clone(), requests: AdminRequests::default() };
+            Ok(Anew { clients: 1, start })
+        }
     }
 }
 
+/// The load of one run.
+struct Operator {
+    params: Params,
+    requests: AdminRequests,
+}
+
 impl Params {
+    /// The act in the scenario's words: `replace n1 by n4`.
+    fn describe(&self) -> String {
+        let by = if self.by.0 == 0 { String::new() } else { format!(" by {}", self.by.show()) };
+        format!("{} {}{by}", self.act.show(), self.member.show())
+    }
+
     /// What the act makes of the cluster.
     fn target(&self, Membership { mut voters, mut learners, .. }: Membership) -> Target {
         let (member, by) = (self.member.0, self.by.0);
@@ -104,6 +122,15 @@ impl Params {
             && !now.voters.contains(&self.by.0)
     }
 
+    /// Whether the member already has the role that the act adds it in.
+    fn is_redundant(&self, now: &Membership) -> bool {
+        match self.act {
+            Act::Add => now.voters.contains(&self.member.0),
+            Act::AddLearner => now.learners.contains(&self.member.0),
+            Act::Remove | Act::Replace | Act::Transfer => false,
+        }
+    }
+
     async fn act(&self, client: &Client, store: &mut Store) -> Outcome {
         if self.act == Act::Transfer {
             client.invoked(0, "transfer", &format!("n{}", self.member.0), 0);
@@ -114,35 +141,45 @@ impl Params {
             Ok(now) if !self.suits(&now) => {
                 Outcome::Fail("members are not as the act takes them to be")
             }
+            Ok(now) if self.is_redundant(&now) => {
+                Outcome::Fail("the member already has that role; see `cluster.config.voters`")
+            }
             Ok(now) => store.change(self.target(now), self.within).await,
             Err(why) => Outcome::Fail(why),
         }
     }
 }
 
-impl Load for Params {
+impl Load for Operator {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             if client.skips(0) {
                 return;
             }
-            client.host.clock().sleep(self.at).await;
-            let outcome = self.act(&client, &mut kv::dial(&client, Default::default())).await;
+            client.host.clock().sleep(self.params.at).await;
+            self.requests.issued(&client);
+            let outcome =
+                self.params.act(&client, &mut kv::dial(&client, Default::default())).await;
+            self.requests.ended(&outcome);
             let (end, version, told) = match outcome {
                 Outcome::Ok { version } => (OpEnd::Ok, version, "done"),
                 Outcome::Unknown => (OpEnd::Unknown, 0, "no answer in time"),
                 Outcome::Fail(why) => (OpEnd::Fail, 0, why),
                 Outcome::Mismatch { .. } => (OpEnd::Fail, 0, "refused"),
             };
-            let by = if self.by.0 == 0 { String::new() } else { format!(" by {}", self.by.show()) };
-            let (act, member) = (self.act.show(), self.member.show());
-            client.host.emit(Operated(format!("operator: {act} {member}{by}, {told}")));
+            client.host.emit(Operated(format!("operator: {}, {told}", self.params.describe())));
             client.returned(0, end, version, 0);
         })
     }
 
     fn read_back(self: Arc<Self>, _: Client) -> ClientFuture {
         Box::pin(async {})
+    }
+
+    fn untested(&self) -> Option<String> {
+        let not_issued = || format!("the load ended before `at` ({})", show(self.params.at));
+        let why = self.requests.untested(not_issued)?;
+        Some(format!("`operate` ({}) never took effect: {why}", self.params.describe()))
     }
 }
 

@@ -19,6 +19,7 @@ use kernel::event::OpEnd;
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 use store::client::{Client as Store, Outcome, Target};
 
+use crate::admin::AdminRequests;
 use crate::{Anew, kv};
 
 host::settings! {
@@ -49,12 +50,16 @@ pub const ABOUT: &str =
     "Clients change who votes and who learns in the cluster, one change after another.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
-    Ok(Anew { clients: params.clients, start: move || Changes { params: params.clone() } })
+    let clients = params.clients;
+    let start = move || Changes { params: params.clone(), requests: AdminRequests::default() };
+    Ok(Anew { clients, start })
 }
 
 /// The load of one run.
 struct Changes {
     params: Params,
+    /// Requests for a membership other than the initial one.
+    requests: AdminRequests,
 }
 
 /// Who belongs to the cluster as far as was asked.
@@ -176,7 +181,16 @@ impl Changes {
         client.invoked(op, "change", "members", bits);
         let (voters, learners) = (voters.into_iter().collect(), learners.into_iter().collect());
         let target = Target { voters, learners, catch_up: asked.catch_up, since: None };
-        let (end, version) = match store.change(target, self.params.within).await {
+        let initial = Group::begins(client.members.all.len() as u64, self.params.voters);
+        let differs = asked.next != initial;
+        if differs {
+            self.requests.issued(client);
+        }
+        let outcome = store.change(target, self.params.within).await;
+        if differs {
+            self.requests.ended(&outcome);
+        }
+        let (end, version) = match outcome {
             Outcome::Ok { version } => (OpEnd::Ok, version),
             Outcome::Unknown => (OpEnd::Unknown, 0),
             Outcome::Mismatch { .. } | Outcome::Fail(_) => (OpEnd::Fail, 0),
@@ -207,6 +221,18 @@ impl Load for Changes {
     fn read_back(self: Arc<Self>, _: Client) -> ClientFuture {
         Box::pin(async {})
     }
+
+    fn untested(&self) -> Option<String> {
+        let not_issued = || {
+            format!(
+                "no change was requested; `cluster.hosts` must exceed `least` ({}), and the load must \
+                 outlast `stagger`",
+                self.params.least
+            )
+        };
+        let why = self.requests.untested(not_issued)?;
+        Some(format!("`reconfigure` never changed the membership: {why}"))
+    }
 }
 
 #[cfg(test)]
@@ -215,7 +241,7 @@ mod tests {
 
     fn draws(least: u64, count: u8) -> Vec<Group> {
         let params = Params { least, ..Params::default() };
-        let load = Changes { params };
+        let load = Changes { params, requests: AdminRequests::default() };
         let mut group = Group::begins(5, 3);
         let draw = |op: u8| {
             group = load.draw(5, &group, &mut Rng::from_key([op; 32])).next;

@@ -3,8 +3,8 @@
 //! each took is summed over those that ended. Little's law holds the two against each other.
 //!
 //! Records travel in batches, and a batch counts from when its first record was handed over. What was sent
-//! and never answered counts as on its way until the load ends. Left out: records that their producer had
-//! not sent by then.
+//! and never answered counts as on its way until the load ends. Records that were never sent are not
+//! in the integral; those that expired in the queue count as failed.
 
 use std::collections::BTreeMap;
 
@@ -71,6 +71,9 @@ impl Flow {
             Some(RecordEvent::Told { place, client, first, .. }) => {
                 self.ends(fact.at, &(place.clone(), *client, *first), true);
             }
+            Some(RecordEvent::Failed { count, attempts: 0, .. }) if self.goes_on() => {
+                self.records_failed += count;
+            }
             Some(RecordEvent::Failed { place, client, first, .. }) => {
                 self.ends(fact.at, &(place.clone(), *client, *first), false);
             }
@@ -91,7 +94,7 @@ impl Flow {
     }
 
     /// Whether the load goes on.
-    fn goes_on(&self) -> bool {
+    pub(crate) fn goes_on(&self) -> bool {
         self.began.is_some() && self.ended.is_none()
     }
 

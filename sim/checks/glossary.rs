@@ -79,6 +79,11 @@ pub(crate) const MEASURES: &[(&str, &str)] = &[
     ("acks", "Operations that were acknowledged to clients."),
     ("failures", "Operations of which a client was told that they surely did not happen."),
     ("unknowns", "Operations of which no client knows whether they happened."),
+    (
+        "unfinished",
+        "Operations that were still in flight when the load ended. Every operation counts in exactly one of \
+         acks, failures, unknowns and unfinished.",
+    ),
     ("writes_failed", "Writes that failed, or of which no client knows whether they happened."),
     (
         "no_ack_max",
@@ -225,7 +230,13 @@ pub(crate) const MEASURES: &[(&str, &str)] = &[
     ),
     (
         "records_failed",
-        "Records of which a producer was told that they are not in the log, or nothing.",
+        "Records that a broker refused, that got no response in time, or that expired in the producer's \
+         queue without being sent.",
+    ),
+    (
+        "records_unfinished",
+        "Records that were still queued or in flight when the load ended. Every record counts in exactly \
+         one of records_acked, records_failed and records_unfinished.",
     ),
     (
         "records_excused",
@@ -294,6 +305,12 @@ pub(crate) const MEASURES: &[(&str, &str)] = &[
     ),
     ("stream_time", "How long it took until all rows were sent and answered."),
     ("rows_loaded", "Rows of the batches that were acknowledged."),
+    ("rows_acked", "Rows of acknowledged batches, also if the table was not loaded completely."),
+    (
+        "rows_unacked",
+        "Rows of batches that were never acknowledged: failed, dropped when the client gave up, or still \
+         queued or in flight. Every row of a batch counts in rows_acked or here.",
+    ),
     ("row_rate", "rows_loaded a second of load_time."),
     (
         "stream_in_flight_max",

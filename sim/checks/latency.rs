@@ -6,7 +6,7 @@
 //!
 //! How writes slow down as the load goes on is told by quarters: the acknowledged writes, in the
 //! order of their acknowledgements, are cut into four equal parts, and each has its mean. An
-//! operation without outcome at the end of the load counts nowhere, nor does the reading back. With
+//! operation without an outcome counts only in `unfinished`, and reading back counts nowhere. With
 //! no acknowledged write, or read, there are no quantiles of it; with fewer than four writes there
 //! are no quarters.
 //!
@@ -14,24 +14,26 @@
 //! nobody's was acknowledged. It runs from the first request since the last acknowledgement, through
 //! failures and the pauses after them, to the next acknowledgement. If none comes it runs to the end of
 //! the load, or to the last failure if nobody asked again. Time in which nobody wanted anything does
-//! not count.
+//! not count. A record counts as requested from the moment it is submitted to its producer.
 
+use std::any::TypeId;
 use std::collections::BTreeMap;
 
+use broker::event::ProducerEvent;
 use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
+use kernel::check::{Check, Fact, Finding, Hears, Measure, Unit, View};
 use kernel::event::{ClientEvent, OpEnd};
 use kernel::registry::CheckWord;
 
-use crate::{ends_load, enters, measured, plain};
+use crate::{CLIENTS, KERNEL, ends_load, enters, measured, plain};
 
 pub const WORD: CheckWord = measured(
     "measures what clients see: write_p50, write_p99, write_max, write_mean, read_p50, read_p99, \
      latencies from request to acknowledgement; write_q1_mean, write_q2_mean, write_q3_mean, \
      write_q4_mean, mean latencies of the four quarters of the acknowledged writes, in their \
      order; write_slowdown, the last mean over the first; throughput, acks per second of load; \
-     request_rate, operations that ended, however they did, per second; acks, failures and \
-     unknowns, operations by outcome; writes_failed, writes that failed or whose outcome is \
+     request_rate, operations that ended, however they did, per second; acks, failures, unknowns and \
+     unfinished, operations by outcome; writes_failed, writes that failed or whose outcome is \
      unknown; no_ack_max, the longest time without an acknowledged write while clients asked",
     plain::<Latency>,
 );
@@ -55,8 +57,8 @@ impl Kind {
 
 #[derive(Default)]
 struct Latency {
-    /// Operations under way: what they do and when they began, by (client's host, op).
-    open: BTreeMap<(usize, u64), (Kind, Time)>,
+    /// Operations under way: what they do, if they are timed, and when they began, by (client's host, op).
+    open: BTreeMap<(usize, u64), (Option<Kind>, Time)>,
     /// Latencies in the order of acknowledgements.
     writes: Vec<Time>,
     reads: Vec<Time>,
@@ -75,6 +77,8 @@ struct Latency {
 struct Outage {
     /// Writes without outcome.
     open: u64,
+    /// Records in producers' queues, which are not yet part of a write.
+    queued: u64,
     /// Since when somebody waits, or would still, had he not been refused.
     since: Option<Time>,
     /// When the last write ended, however it did.
@@ -83,6 +87,19 @@ struct Outage {
 }
 
 impl Outage {
+    fn waits(&self) -> bool {
+        self.open > 0 || self.queued > 0
+    }
+
+    fn enqueue(&mut self, at: Time, records: u64) {
+        self.queued += records;
+        self.since.get_or_insert(at);
+    }
+
+    fn dequeue(&mut self, records: u64) {
+        self.queued = self.queued.saturating_sub(records);
+    }
+
     fn asks(&mut self, at: Time) {
         self.open += 1;
         self.since.get_or_insert(at);
@@ -93,13 +110,13 @@ impl Outage {
         self.returned = at;
         if acknowledged {
             self.longest = self.until(at);
-            self.since = (self.open > 0).then_some(at);
+            self.since = self.waits().then_some(at);
         }
     }
 
     /// The longest up to a moment, the one that lasts included; `None` if nobody asked.
     fn until(&self, at: Time) -> Option<Time> {
-        let at = if self.open > 0 { at } else { self.returned };
+        let at = if self.waits() { at } else { self.returned };
         self.longest.max(self.since.map(|since| at.saturating_sub(since)))
     }
 }
@@ -153,16 +170,16 @@ pub(crate) fn rate(count: u64, span: Time) -> u64 {
 
 impl Latency {
     fn asks(&mut self, at: Time, op: (usize, u64), word: &str) {
-        let Some(kind) = Kind::of(word) else { return };
+        let kind = Kind::of(word);
         self.open.insert(op, (kind, at));
-        if kind == Kind::Write {
+        if kind == Some(Kind::Write) {
             self.outage.asks(at);
         }
     }
 
     fn returns(&mut self, at: Time, op: (usize, u64), end: OpEnd) {
         let asked = self.open.remove(&op);
-        if matches!(asked, Some((Kind::Write, _))) {
+        if matches!(asked, Some((Some(Kind::Write), _))) {
             self.outage.returns(at, end == OpEnd::Ok);
             self.writes_failed += u64::from(end != OpEnd::Ok);
         }
@@ -170,9 +187,9 @@ impl Latency {
             OpEnd::Ok => {
                 self.acks += 1;
                 match asked {
-                    Some((Kind::Write, asked)) => self.writes.push(at - asked),
-                    Some((Kind::Read, asked)) => self.reads.push(at - asked),
-                    None => {}
+                    Some((Some(Kind::Write), asked)) => self.writes.push(at - asked),
+                    Some((Some(Kind::Read), asked)) => self.reads.push(at - asked),
+                    _ => {}
                 }
             }
             OpEnd::Fail => self.failures += 1,
@@ -197,6 +214,7 @@ impl Latency {
             ("acks", self.acks),
             ("failures", self.failures),
             ("unknowns", self.unknowns),
+            ("unfinished", self.open.len() as u64),
             ("writes_failed", self.writes_failed),
         ];
         out.extend(counts.map(|(name, value)| Measure { name, value, unit: Unit::Count }));
@@ -207,11 +225,16 @@ impl Latency {
 }
 
 impl Check for Latency {
-    hears!(KERNEL, CLIENTS);
+    fn hears(&self) -> Hears {
+        Hears::Only(const { &[KERNEL, CLIENTS, TypeId::of::<ProducerEvent>()] })
+    }
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         match fact.get() {
-            Some(ClientEvent::Invoked { op, kind, .. }) => {
+            Some(ClientEvent::Invoked { op, kind, value, .. }) => {
+                if *kind == "produce" {
+                    self.outage.dequeue(*value);
+                }
                 self.asks(fact.at, (fact.host, *op), kind);
             }
             Some(ClientEvent::Returned { op, end, .. }) => {
@@ -220,7 +243,11 @@ impl Check for Latency {
             Some(_) => {}
             None if enters(fact, "load") => self.began = Some(fact.at),
             None if ends_load(fact, view) => self.ended = Some(fact.at),
-            None => {}
+            None => match fact.get() {
+                Some(ProducerEvent::Submitted { count }) => self.outage.enqueue(fact.at, *count),
+                Some(ProducerEvent::Omitted { count }) => self.outage.dequeue(*count),
+                _ => {}
+            },
         }
         Ok(())
     }
@@ -318,6 +345,30 @@ mod tests {
     }
 
     #[test]
+    fn records_in_a_queue_are_waiting() {
+        let mut outage = Outage::default();
+        outage.enqueue(100, 5);
+        outage.dequeue(2);
+        outage.asks(110);
+        outage.returns(120, true);
+        assert_eq!(outage.until(1_000), Some(880), "three records are still queued");
+        outage.dequeue(3);
+        outage.asks(500);
+        outage.returns(510, true);
+        assert_eq!(outage.until(1_000), Some(390));
+    }
+
+    #[test]
+    fn an_operation_without_an_outcome_is_unfinished() {
+        let mut check = Latency::default();
+        for (op, kind) in (1..).zip(["put", "get", "change"]) {
+            check.asks(0, (9, op), kind);
+        }
+        check.returns(10, (9, 2), OpEnd::Ok);
+        assert_eq!((value(&check, "acks"), value(&check, "unfinished")), (Some(1), Some(2)));
+    }
+
+    #[test]
     fn quarters_tell_how_writes_slow_down() {
         assert_eq!(quarters(&[10, 20, 30, 40, 50, 60, 70, 80]), Some([15, 35, 55, 75]));
         assert_eq!(quarters(&[1, 2, 3, 4, 5]), Some([1, 2, 3, 4]));
@@ -337,7 +388,7 @@ mod tests {
     fn every_measure_is_explained() {
         let mut check = Latency { writes: vec![1; 8], reads: vec![1], ..Latency::default() };
         check.outage.asks(1);
-        assert_eq!(check.all(9).len(), 18);
+        assert_eq!(check.all(9).len(), 19);
         assert!(check.all(9).iter().all(|m| WORD.about.contains(m.name)));
     }
 }

@@ -6,27 +6,32 @@
 //! A run without records has none of these. What the brokers refused or waited for is in `brokers`; batches
 //! as operations of clients are in `latency`. Left out: what consumers see, but for how many records.
 
-use broker::event::RecordEvent;
+use std::any::TypeId;
+
+use broker::event::{ProducerEvent, RecordEvent};
 use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
+use kernel::check::{Check, Fact, Finding, Hears, Measure, Unit, View};
 use kernel::registry::CheckWord;
 
 use crate::flow::Flow;
 use crate::latency::rate;
-use crate::{measured, plain};
+use crate::{KERNEL, RECORDS, measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures what producers see: records_acked, records_failed; record_rate, acknowledged records \
-     per second of load; record_p50, record_p99, record_max, record_mean, latencies from the \
-     hand-over to the acknowledgement; batch_records_mean, records of a batch; in_flight_mean, records \
-     on their way; thread_idle, the share of time in which clients that wait for every answer wait \
-     for none; failed_share and failed_per_million, of records; records_read, by consumers",
+    "measures what producers see: records_acked, records_failed, records_unfinished; record_rate, \
+     acknowledged records per second of load; record_p50, record_p99, record_max, record_mean, \
+     latencies from the hand-over to the acknowledgement; batch_records_mean, records of a batch; \
+     in_flight_mean, records on their way; thread_idle, the share of time in which clients that wait for \
+     every answer wait for none; failed_share and failed_per_million, of records; records_read, by \
+     consumers",
     plain::<Records>,
 );
 
 #[derive(Default)]
 struct Records {
     flow: Flow,
+    /// Records that applications submitted during the load.
+    submitted: u64,
     /// By consumers, the reading back left out.
     read: u64,
 }
@@ -52,8 +57,8 @@ fn share(part: u128, of: u128, whole: u128) -> Option<u64> {
     (part * whole).checked_div(of).and_then(|share| u64::try_from(share).ok())
 }
 
-fn all(flow: &Flow, now: Time) -> Vec<Measure> {
-    if flow.is_empty() {
+fn all(flow: &Flow, submitted: u64, now: Time) -> Vec<Measure> {
+    if flow.is_empty() && submitted == 0 {
         return Vec::new();
     }
     let mut sorted = flow.acked.clone();
@@ -63,6 +68,7 @@ fn all(flow: &Flow, now: Time) -> Vec<Measure> {
     let mut out = vec![
         one("records_acked", acked, Unit::Count),
         one("records_failed", failed, Unit::Count),
+        one("records_unfinished", submitted.saturating_sub(acked + failed), Unit::Count),
         one("record_rate", rate(acked, flow.lasted(now)), Unit::Rate),
     ];
     for (name, per_mille) in [("record_p50", 500), ("record_p99", 990), ("record_max", 1000)] {
@@ -86,18 +92,27 @@ fn all(flow: &Flow, now: Time) -> Vec<Measure> {
 }
 
 impl Check for Records {
-    hears!(KERNEL, RECORDS);
+    fn hears(&self) -> Hears {
+        Hears::Only(const { &[KERNEL, RECORDS, TypeId::of::<ProducerEvent>()] })
+    }
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         self.flow.notes(fact, view);
         if let Some(RecordEvent::Read { count, back: false, .. }) = fact.get() {
             self.read += count;
         }
+        match fact.get().filter(|_| self.flow.goes_on()) {
+            Some(ProducerEvent::Submitted { count }) => self.submitted += count,
+            Some(ProducerEvent::Omitted { count }) => {
+                self.submitted = self.submitted.saturating_sub(*count);
+            }
+            _ => {}
+        }
         Ok(())
     }
 
     fn measures(&self, view: &View<'_>) -> Vec<Measure> {
-        let mut out = all(&self.flow, view.now());
+        let mut out = all(&self.flow, self.submitted, view.now());
         let read = Measure { name: "records_read", value: self.read, unit: Unit::Count };
         out.extend((self.read > 0).then_some(read));
         out
@@ -113,9 +128,10 @@ mod tests {
     fn every_record_counts() {
         // 90 records took 10 ms, 10 took 50 ms, in one second.
         let flow = flow(&[(1, 90, [0, 5, 10]), (1, 10, [20, 25, 70])], 1000);
-        let measures = all(&flow, 0);
+        let measures = all(&flow, 107, 0);
         let value = |name| measures.iter().find(|m| m.name == name).map(|m| m.value);
         assert_eq!(value("records_acked"), Some(100));
+        assert_eq!(value("records_unfinished"), Some(7));
         assert_eq!(value("record_rate"), Some(100_000));
         assert_eq!(value("record_p50"), Some(10_000_000));
         assert_eq!(value("record_p99"), Some(50_000_000));
@@ -138,6 +154,6 @@ mod tests {
 
     #[test]
     fn a_run_without_records_has_none_of_these() {
-        assert!(all(&flow(&[], 1000), 0).is_empty());
+        assert!(all(&flow(&[], 1000), 0, 0).is_empty());
     }
 }

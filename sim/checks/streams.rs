@@ -15,7 +15,7 @@ use crate::{enters, measured, plain};
 
 pub const WORD: CheckWord = measured(
     "measures a client that streams rows: load_time, stream_time, rows_loaded, row_rate, \
-     stream_in_flight_max, completions_cv, batches_failed, batches_repeated",
+     stream_in_flight_max, completions_cv, batches_failed, batches_repeated, rows_acked, rows_unacked",
     plain::<Streams>,
 );
 
@@ -31,6 +31,9 @@ struct Streams {
     in_flight: u64,
     /// Rows that were answered, by step.
     completions: BTreeMap<Time, u64>,
+    /// Rows of all batches, and of those that were acknowledged.
+    enlisted: u64,
+    acked: u64,
     failed: u64,
     repeated: u64,
 }
@@ -39,11 +42,13 @@ impl Streams {
     fn note(&mut self, at: Time, event: &StreamEvent) {
         match event {
             StreamEvent::Began { row_bytes } => self.row_bytes = *row_bytes,
-            StreamEvent::Enlisted { in_flight, .. } => {
+            StreamEvent::Enlisted { rows, in_flight, .. } => {
+                self.enlisted += rows;
                 self.in_flight = self.in_flight.max(*in_flight)
             }
             StreamEvent::Over { rows, done, attempts, .. } => {
                 *self.completions.entry(at / STEP).or_default() += rows;
+                self.acked += if *done { *rows } else { 0 };
                 self.failed += u64::from(!done);
                 self.repeated += attempts.saturating_sub(1);
             }
@@ -71,6 +76,8 @@ impl Streams {
             one("stream_in_flight_max", self.in_flight * self.row_bytes, Unit::Bytes),
             one("batches_failed", self.failed, Unit::Count),
             one("batches_repeated", self.repeated, Unit::Count),
+            one("rows_acked", self.acked, Unit::Count),
+            one("rows_unacked", self.enlisted.saturating_sub(self.acked), Unit::Count),
         ];
         out.extend(self.unevenness().map(|value| one("completions_cv", value, Unit::Ratio)));
         out.extend(self.streamed.map(|at| one("stream_time", at - self.began, Unit::Time)));
@@ -128,7 +135,7 @@ mod tests {
         check.note(9, &StreamEvent::Streamed { rows: 5 });
         check.note(2_000_000_000, &StreamEvent::Loaded { rows: 5 });
         let all = check.all();
-        assert_eq!(all.len(), 8);
+        assert_eq!(all.len(), 10);
         assert!(all.iter().all(|m| WORD.about.contains(m.name)));
     }
 }

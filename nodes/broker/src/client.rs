@@ -145,8 +145,10 @@ pub trait Witness: Send + Sync {
     }
     /// A batch leaves for the first time.
     fn leaves(&self, _batch: &Batch<'_>) {}
-    /// A batch is over. Nobody is told of one that was left out.
+    /// A batch was acknowledged or has failed, possibly without ever being sent.
     fn ended(&self, _batch: &Batch<'_>, _outcome: Outcome) {}
+    /// A batch that `skips` named is dropped.
+    fn skipped(&self, _batch: &Batch<'_>) {}
     /// To what the producer is urged; asked before each request.
     fn urged(&self) -> Urged {
         Urged::default()

@@ -6,11 +6,13 @@
 //! `LeaderBegins`, by the broker that leads.
 
 mod group;
+mod producer;
 
 use std::sync::Arc;
 
 use crate::place::Place;
 pub use group::GroupEvent;
+pub use producer::ProducerEvent;
 
 /// Adds what many facts have in common, before their own fields: the partition, the leader's epoch, whose
 /// records. Facts in brackets are taken as they are.
@@ -285,7 +287,7 @@ events! {
             code: i16,
             /// Whether they may be in the log all the same.
             unknown: bool,
-            /// How many times they were sent.
+            /// How many times they were sent; 0 if they expired in the producer's queue.
             attempts: u64,
         } => Detail, "c{client}: {count} from {first} to {place} {} ({code})",
             if *unknown { "unknown" } else { "failed" };

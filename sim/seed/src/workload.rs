@@ -100,6 +100,22 @@ pub struct Client {
     pub(crate) at: usize,
 }
 
+/// Lets [`Load::untested`] distinguish a load that faults starved from one that could never make progress.
+#[derive(Clone, Copy)]
+pub struct RunProbe(Shared);
+
+impl RunProbe {
+    /// The topics that clients have passed to [`Client::declare_topic`], sorted.
+    pub fn topics(self) -> Vec<String> {
+        self.0.world_if_any().map_or(Vec::new(), |world| world.topics.iter().cloned().collect())
+    }
+
+    /// Whether any injected fault has had an effect so far.
+    pub fn faults_had_effect(self) -> bool {
+        self.0.world_if_any().is_some_and(|world| world.effects.iter().any(|count| *count > 0))
+    }
+}
+
 impl Client {
     /// A client on a real machine, of the only workload there is. No plan leaves anything out and no fault
     /// urges it; a load that waits for an [`event`](Client::event) of others cannot run there.
@@ -122,6 +138,18 @@ impl Client {
             world.effects[line] += 1;
         }
         Urges::of(urges.all())
+    }
+
+    /// A handle for [`Load::untested`]. What a client does must not depend on it.
+    pub fn probe(&self) -> RunProbe {
+        RunProbe(self.shared)
+    }
+
+    /// Declares that this client is going to write to `topic`, whether or not it will succeed.
+    pub fn declare_topic(&self, topic: &str) {
+        if let Some(mut world) = self.shared.world_if_any() {
+            world.topics.insert(topic.to_string());
+        }
     }
 
     /// Completes with the next event, from now on, that has one of these words. A client that is on no

@@ -208,9 +208,10 @@ impl Inner {
 
     /// A parcel is over.
     pub(crate) fn ended(&self, parcel: Parcel, outcome: Outcome) {
-        if outcome != Outcome::LeftOut {
-            self.batch(&parcel, |batch| self.witness.ended(batch, outcome));
-        }
+        self.batch(&parcel, |batch| match outcome {
+            Outcome::LeftOut => self.witness.skipped(batch),
+            _ => self.witness.ended(batch, outcome),
+        });
         for waiter in parcel.waiters {
             let _ = waiter.send(outcome);
         }

@@ -260,6 +260,8 @@ pub struct World {
     pub(crate) graveyard: Vec<Body>,
     /// By line of the plan, and one more.
     pub(crate) effects: Vec<u64>,
+    /// The topics that producers have declared.
+    pub(crate) topics: BTreeSet<String>,
     /// Lines that strike at each occurrence of their event.
     pub(crate) strikes: Strikes,
     /// Whom `[tolerates]` spared, by line of the plan: the host, and over which of its budgets.

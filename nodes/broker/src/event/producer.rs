@@ -1,0 +1,20 @@
+//! What an application records about its producer's queue. A batch becomes a client operation only when it
+//! is first sent or expires, so these events are the only sign of records that wait during an outage.
+//! The metrics `no_ack_max` and `records_unfinished` depend on them.
+
+host::events! {
+    /// A change of the records that wait to be sent.
+    #[derive(Copy)]
+    pub enum ProducerEvent: "producer" {
+        /// The application submits records. They may still have to wait for buffer space.
+        Submitted = "records_submitted" {
+            /// How many.
+            count: u64,
+        } => Fine, "submits {count} records";
+        /// Submitted records are dropped unsent, because a shrunk plan omits their batch.
+        Omitted = "records_omitted" {
+            /// How many.
+            count: u64,
+        } => Fine, "the plan omits {count} records";
+    }
+}

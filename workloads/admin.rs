@@ -1,0 +1,61 @@
+//! Whether the administrative requests of a load (`operate`, `reconfigure`) tested anything. They did if
+//! one took effect, or if one got no response in a run in which faults had an effect: the faults may have
+//! starved it, and it may have been applied. Otherwise they could never have taken effect.
+
+use std::sync::Mutex;
+
+use kernel::workload::{Client, RunProbe};
+use store::client::{LATE, NOBODY, Outcome, STRANGERS};
+
+use crate::lock;
+
+/// The requests of all clients of one load.
+#[derive(Default)]
+pub(crate) struct AdminRequests(Mutex<Tally>);
+
+#[derive(Default)]
+struct Tally {
+    /// Set by the first request.
+    probe: Option<RunProbe>,
+    /// Requests that are in flight or timed out.
+    unanswered: u64,
+    applied: bool,
+    last_refusal: Option<&'static str>,
+}
+
+impl AdminRequests {
+    /// A client issues a request.
+    pub(crate) fn issued(&self, client: &Client) {
+        let mut tally = lock(&self.0);
+        tally.probe = Some(client.probe());
+        tally.unanswered += 1;
+    }
+
+    /// An issued request has ended.
+    pub(crate) fn ended(&self, outcome: &Outcome) {
+        let mut tally = lock(&self.0);
+        match outcome {
+            Outcome::Unknown | Outcome::Fail(LATE | NOBODY | STRANGERS) => return,
+            Outcome::Ok { .. } => tally.applied = true,
+            Outcome::Fail(why) => tally.last_refusal = Some(why),
+            Outcome::Mismatch { .. } => tally.last_refusal = Some("version mismatch"),
+        }
+        tally.unanswered -= 1;
+    }
+
+    /// Why the requests tested nothing, if so. `not_issued` is the reason to give if there was no request.
+    pub(crate) fn untested(&self, not_issued: impl FnOnce() -> String) -> Option<String> {
+        let tally = lock(&self.0);
+        let Some(probe) = tally.probe else { return Some(not_issued()) };
+        if tally.applied || (tally.unanswered > 0 && probe.faults_had_effect()) {
+            return None;
+        }
+        Some(match tally.last_refusal {
+            Some(why) => format!("refused ({why})"),
+            None => {
+                "no response before `within` or the load ended, although no fault had an effect"
+                    .to_string()
+            }
+        })
+    }
+}
