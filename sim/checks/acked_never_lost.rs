@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker::Place;
 use broker::event::{BrokerEvent, RecordEvent};
 use kernel::check::{Check, Conclusion, Excused, Fact, Finding, View};
+use kernel::evidence::{Evidence, MistakeKind};
 use kernel::registry::CheckWord;
 
 use crate::heirs::Heirs;
@@ -78,6 +79,8 @@ struct Partition {
     /// How many records it lacked at most where that was let pass, and why it was.
     gone: (u64, &'static str),
     heirs: Heirs,
+    /// The most acknowledged records that one reader found.
+    found: u64,
 }
 
 impl Partition {
@@ -120,9 +123,15 @@ impl Partition {
         each.map(|(client, of)| of.promised.lacking(back.get(client), start).1).sum()
     }
 
+    /// How many records were acknowledged with acks=all.
+    fn acked(&self) -> u64 {
+        self.lacks(&Back::new(), 0)
+    }
+
     fn was_read(&mut self, reader: usize, start: i64) -> Result<(), String> {
         self.was_read = true;
         let back = self.back.remove(&reader).unwrap_or_default();
+        self.found = self.found.max(self.acked() - self.lacks(&back, 0));
         self.judge(&back, start, "is missing")
     }
 
@@ -194,6 +203,8 @@ struct AckedNeverLost {
     harmed: bool,
     /// Brokers that the controller has given up.
     fenced: BTreeSet<i32>,
+    /// A partition with acknowledged records that no client finished reading, and was not excused.
+    untried: Option<Place>,
 }
 
 impl AckedNeverLost {
@@ -203,10 +214,10 @@ impl AckedNeverLost {
         judged.map_err(|why| Finding::at(host, format!("{place}: {why}")))
     }
 
-    /// A partition of which nobody has said whether it can be read.
-    fn forgotten(&mut self) -> Option<(&Place, String)> {
+    /// The first partition with unexcused records for which no reader reported a result.
+    fn forgotten(&mut self) -> Option<Place> {
         let left = self.places.iter_mut().filter(|(_, partition)| !partition.was_read);
-        left.into_iter().find_map(|(place, p)| p.unread().err().map(|why| (place, why)))
+        left.into_iter().find_map(|(place, p)| p.unread().is_err().then(|| place.clone()))
     }
 }
 
@@ -285,13 +296,19 @@ impl Check for AckedNeverLost {
             untried.for_each(Partition::awaits_cluster);
             return Conclusion::Holds;
         }
-        match self.forgotten() {
-            Some((place, why)) => Conclusion::Violated(Finding {
-                hosts: Vec::new(),
-                text: format!("{place}: {why}; nobody has tried"),
-            }),
-            None => Conclusion::Holds,
-        }
+        self.untried = self.forgotten();
+        Conclusion::Holds
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        let acked = self.places.values().map(Partition::acked).sum();
+        let found = self.places.values().map(|partition| partition.found).sum();
+        let evidence = Evidence::default()
+            .count(acked, "records acknowledged with acks=all")
+            .count(found, "records read back");
+        let Some(place) = &self.untried else { return evidence };
+        let text = format!("{place} has acknowledged records, but no client read it back");
+        evidence.mistake(MistakeKind::NoReadBack, text)
     }
 
     fn excused(&self) -> Option<Excused> {
@@ -457,7 +474,7 @@ mod tests {
     #[test]
     fn a_partition_that_nobody_read_is_found() {
         let mut check = ledger();
-        assert!(check.forgotten().unwrap().1.ends_with("client 7, acknowledged, cannot be read"));
+        assert_eq!(check.forgotten(), Some(place()));
         let _ = check.hears_client(9, &unread());
         assert!(check.forgotten().is_none());
         assert!(AckedNeverLost::default().forgotten().is_none());

@@ -7,15 +7,16 @@
 //! set the group back, until a later generation has committed: that fences it. What was committed of a topic
 //! goes with the topic. Left out: commits by whoever sets a group back on purpose.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker::Place;
 use broker::event::{BrokerEvent, GroupEvent};
 use kernel::check::{Check, Fact, Finding, View};
+use kernel::evidence::{Evidence, MistakeKind};
 use kernel::registry::CheckWord;
 
-use crate::{always, plain};
+use crate::{always, enters, plain};
 
 pub const WORD: CheckWord = always(
     "how far a consumer group has come is told as far as it was acknowledged before, also after a blackout",
@@ -36,11 +37,32 @@ struct CommitsNeverLost {
     late: BTreeMap<At, Commit>,
     /// By client: what was acknowledged when it asked.
     asked: BTreeMap<(usize, At), i64>,
+    /// How many commits were acknowledged.
+    commits: u64,
+    /// Whether any member has joined a group.
+    has_members: bool,
+    /// Once reading back has begun: the committed offsets that no client has asked for since.
+    unasked: BTreeSet<At>,
 }
 
 impl CommitsNeverLost {
+    fn report(&self) -> Evidence {
+        if !self.has_members {
+            return Evidence::default();
+        }
+        let evidence = Evidence::default().count(self.commits, "offset commits acknowledged");
+        let Some((group, place)) = self.unasked.first() else { return evidence };
+        let text = format!("`{group}` committed an offset for {place}, but no client read it back");
+        evidence.mistake(MistakeKind::NoReadBack, text)
+    }
+
+    fn begin_read_back(&mut self) {
+        self.unasked = self.acked.keys().cloned().collect();
+    }
+
     fn judge(&mut self, host: usize, event: &GroupEvent) -> Result<(), String> {
         match event {
+            GroupEvent::Joins { .. } => self.has_members = true,
             GroupEvent::Commits { place, group, generation, offset } => {
                 let at = (group.clone(), place.clone());
                 let sent = self.sent.insert((host, at.clone()), (*generation, *offset));
@@ -54,6 +76,7 @@ impl CommitsNeverLost {
             }
             GroupEvent::Committed { place, group, generation, offset } => {
                 let at = (group.clone(), place.clone());
+                self.commits += 1;
                 self.sent.remove(&(host, at.clone()));
                 if self.late.get(&at).is_some_and(|late| late.0 < *generation) {
                     self.late.remove(&at);
@@ -64,6 +87,7 @@ impl CommitsNeverLost {
             }
             GroupEvent::Asks { place, group } => {
                 let at = (group.clone(), place.clone());
+                self.unasked.remove(&at);
                 if let Some((_, acked)) = self.acked.get(&at) {
                     self.asked.insert((host, at), *acked);
                 }
@@ -92,15 +116,22 @@ impl CommitsNeverLost {
 }
 
 impl Check for CommitsNeverLost {
-    hears!(BROKERS, GROUPS);
+    hears!(KERNEL, BROKERS, GROUPS);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
         if let Some(BrokerEvent::Deleted { place, .. }) = fact.get() {
             self.acked.retain(|(_, at), _| at != place);
             self.asked.retain(|(_, (_, at)), _| at != place);
         }
+        if enters(fact, "read_back_begins") {
+            self.begin_read_back();
+        }
         let judged = fact.get().map_or(Ok(()), |event| self.judge(fact.host, event));
         judged.map_err(|text| Finding::at(fact.host, text))
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        self.report()
     }
 }
 
@@ -154,5 +185,25 @@ mod tests {
         }
         let lost = hears(found(5)).unwrap_err();
         assert_eq!(lost, "g has committed 7 of t-0, and is told that it has come to 5");
+    }
+
+    #[test]
+    fn a_commit_that_is_not_read_back_is_a_mistake() {
+        let place = Place::new("t", 0);
+        let group: Arc<str> = "g".into();
+        let mut check = CommitsNeverLost::default();
+        check.judge(5, &GroupEvent::Joins { group: group.clone() }).unwrap();
+        let committed = GroupEvent::Committed {
+            place: place.clone(),
+            group: group.clone(),
+            generation: 1,
+            offset: 9,
+        };
+        check.judge(5, &committed).unwrap();
+        assert_eq!(check.report().mistake, None, "this run has no final fault");
+        check.begin_read_back();
+        assert_eq!(check.report().mistake.map(|m| m.kind), Some(MistakeKind::NoReadBack));
+        check.judge(5, &GroupEvent::Asks { place, group }).unwrap();
+        assert_eq!(check.report().mistake, None);
     }
 }

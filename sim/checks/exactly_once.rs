@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use kernel::check::{Check, Fact, Finding, View};
+use kernel::evidence::Evidence;
 use kernel::registry::CheckWord;
 use store::event::StoreEvent;
 
@@ -38,6 +39,8 @@ struct Session {
     last: BTreeMap<u64, Done>,
     /// Operations before `last`: the greatest of them, and an index after which none was done.
     before: Option<(u64, u64)>,
+    /// How many distinct operations took effect.
+    applied: u64,
 }
 
 impl Session {
@@ -60,6 +63,7 @@ impl Session {
             };
         }
         self.last.insert(op, done);
+        self.applied += 1;
         if self.last.len() > REMEMBERED {
             let (op, done) = self.last.pop_first().expect("more than none");
             let index = self.before.map_or(done.index, |(_, index)| index.max(done.index));
@@ -94,6 +98,15 @@ impl Check for ExactlyOnce {
                 self.does(*session, *op, Done { index: *index, host: fact.host })
             }
             _ => Ok(()),
+        }
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        let applied = self.sessions.values().map(|session| session.applied).sum();
+        let evidence = Evidence::default().count(applied, "writes applied exactly once");
+        match applied {
+            0 => evidence.gap("`exactly_once` checked nothing: no write of a session was applied"),
+            _ => evidence,
         }
     }
 }

@@ -13,6 +13,7 @@ use host::unit::{Ratio, parse_ratio, show_ratio};
 use kernel::Time;
 use kernel::check::{Check, Fact, Finding, Instants, Measure, Standing, Unit, View};
 use kernel::event::{ClientEvent, KernelEvent, OpEnd};
+use kernel::evidence::Evidence;
 use kernel::registry::CheckWord;
 
 use crate::eventually;
@@ -130,6 +131,20 @@ impl Check for GoodputBack {
             Measure { name: "goodput_end", value: end, unit: Unit::Rate },
             Measure { name: "goodput_ratio", value: ratio.unwrap_or(u64::MAX), unit: Unit::Ratio },
         ]
+    }
+
+    fn evidence(&self, view: &View<'_>) -> Evidence {
+        let instants = view.instants();
+        let compared = u64::from(self.goodput(instants).is_some());
+        let evidence = Evidence::default().count(compared, "goodput comparisons");
+        // A swarm's first fault often comes too early for a comparison, so that is not a gap.
+        if instants.load_ended != instants.healed {
+            return evidence;
+        }
+        evidence.gap(
+            "`goodput_back` checked nothing: the load did not outlast the faults; set `recovery`, and a \
+             `count` that lasts through it",
+        )
     }
 }
 

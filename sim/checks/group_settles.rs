@@ -2,7 +2,7 @@
 //! are in one generation, and every partition that it has ever read has an owner there. So a rebalance ends,
 //! and no member waits for ever.
 //!
-//! Of runs whose clients do not go on (`recovery`) it says nothing. Members that leave and come back keep a
+//! A run whose clients do not go on (`recovery`) is vacuous. Members that leave and come back keep a
 //! group from resting only for as long as the others take. Left out: how long it took; `settle` bounds that.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +11,7 @@ use std::sync::Arc;
 use broker::Place;
 use broker::event::GroupEvent;
 use kernel::check::{Check, Fact, Finding, Standing, View};
+use kernel::evidence::Evidence;
 use kernel::registry::CheckWord;
 
 use crate::{enters, eventually, plain};
@@ -131,6 +132,18 @@ impl Check for GroupSettles {
 
     fn standing(&self, _: &View<'_>) -> Standing {
         self.stands()
+    }
+
+    fn evidence(&self, view: &View<'_>) -> Evidence {
+        let instants = view.instants();
+        let why = if self.groups.is_empty() {
+            "no consumer joined a group"
+        } else if instants.load_ended == instants.healed {
+            "the members stop when the faults end; set `recovery`"
+        } else {
+            return Evidence::default();
+        };
+        Evidence::default().gap(format!("`group_settles` checked nothing: {why}"))
     }
 }
 

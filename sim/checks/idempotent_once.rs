@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker::event::{BrokerEvent, RecordEvent};
 use kernel::check::{Check, Fact, Finding, View};
+use kernel::evidence::Evidence;
 use kernel::registry::CheckWord;
 
 use crate::offsets_unique_and_gapless::place_of;
@@ -72,12 +73,22 @@ impl Records {
 struct IdempotentOnce {
     places: Places<Partition>,
     ids: BTreeSet<i64>,
+    /// Whether a client has read a record of an idempotent producer.
+    any_read: bool,
+    /// Whether a record of an idempotent producer was acknowledged.
+    any_acked: bool,
 }
 
 impl IdempotentOnce {
     fn client_says(&mut self, event: &RecordEvent) -> Result<(), String> {
         let place = place_of(event);
         let partition = at(&mut self.places, place);
+        let idempotent = |client| partition.clients.contains_key(client);
+        match event {
+            RecordEvent::Read { client, .. } => self.any_read |= idempotent(client),
+            RecordEvent::Told { client, .. } => self.any_acked |= idempotent(client),
+            _ => {}
+        }
         match event {
             RecordEvent::Sent { client, idempotent: true, .. } => {
                 partition.clients.entry(*client).or_default();
@@ -121,6 +132,17 @@ impl Check for IdempotentOnce {
             _ => Ok(()),
         };
         judged.map_err(|text| Finding::at(fact.host, text))
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        let why = if self.places.values().all(|partition| partition.clients.is_empty()) {
+            "no producer with `idempotent = \"on\"` sent a record"
+        } else if self.any_acked && !self.any_read {
+            "no record of an idempotent producer was read; add a consumer or `acked_never_lost`"
+        } else {
+            return Evidence::default();
+        };
+        Evidence::default().gap(format!("`idempotent_once` checked nothing: {why}"))
     }
 }
 

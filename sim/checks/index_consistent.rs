@@ -4,6 +4,7 @@
 
 use grid::event::GridEvent;
 use kernel::check::{Check, Fact, Finding, View};
+use kernel::evidence::Evidence;
 use kernel::registry::CheckWord;
 
 use crate::{always, node, plain};
@@ -14,7 +15,10 @@ pub const WORD: CheckWord = always(
 );
 
 #[derive(Default)]
-struct IndexConsistent;
+struct IndexConsistent {
+    /// Whether any partition was scanned.
+    scanned: bool,
+}
 
 fn judge(host: usize, event: &GridEvent) -> Result<(), Finding> {
     match event {
@@ -34,7 +38,18 @@ impl Check for IndexConsistent {
     hears!(GRID);
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+        self.scanned |= matches!(fact.get(), Some(GridEvent::Scanned { .. }));
         fact.get().map_or(Ok(()), |event| judge(fact.host, event))
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        if self.scanned {
+            return Evidence::default();
+        }
+        Evidence::default().gap(
+            "`index_consistent` checked nothing: no partition was scanned, which `data_streamer` does \
+             after its last row",
+        )
     }
 }
 

@@ -16,6 +16,7 @@ use grid::event::GridEvent;
 use host::unit::millis;
 use kernel::Time;
 use kernel::check::{Check, Fact, Finding, View};
+use kernel::evidence::Evidence;
 use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
 
@@ -171,6 +172,8 @@ impl<F: Fn(usize, &Lease) -> Time> Moment<F> {
 #[derive(Default)]
 struct LeaseExclusive {
     leases: Leases,
+    /// Leases that were acquired or renewed.
+    grants: u64,
 }
 
 impl Check for LeaseExclusive {
@@ -180,6 +183,7 @@ impl Check for LeaseExclusive {
         let group = self.leases.note(fact);
         let end = |host, lease: &Lease| true_end(view, host, lease);
         if let (Some(group), Some(GridEvent::LeaseHeld { .. })) = (group, fact.get()) {
+            self.grants += 1;
             let own = self.leases.stated[&(group, fact.host)];
             return Moment { group, host: fact.host, now: fact.at, end }.holds(&self.leases, &own);
         }
@@ -187,6 +191,7 @@ impl Check for LeaseExclusive {
         let moment = Moment { group: event.group(), host: fact.host, now: fact.at, end };
         match event {
             RaftEvent::LeaseHeld { term, until_ns, .. } => {
+                self.grants += 1;
                 let own = Lease { term: *term, boot: fact.boot, until_ns: *until_ns };
                 moment.holds(&self.leases, &own)
             }
@@ -194,6 +199,11 @@ impl Check for LeaseExclusive {
             RaftEvent::LeaseRead { term, reads, .. } => moment.reads(&self.leases, *term, *reads),
             _ => Ok(()),
         }
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        // No grant is not a gap: a swarm turns leases off in some seeds.
+        Evidence::default().count(self.grants, "lease grants exclusive")
     }
 }
 

@@ -7,10 +7,11 @@
 //! So what it judges of a row is that every record that was begun has come to an end in the figures,
 //! and that the load was long enough for what was on its way at its end not to matter; not where a
 //! latency begins. Scenarios under faults do not name it: there, records wait for longer than the
-//! load lasts. Left out: runs in which nothing came through. Source: Little 1961.
+//! load lasts. A run in which no record completed is vacuous. Source: Little 1961.
 
 use kernel::Time;
 use kernel::check::{Check, Conclusion, Fact, Finding, View};
+use kernel::evidence::Evidence;
 use kernel::registry::CheckWord;
 
 use crate::flow::Flow;
@@ -56,6 +57,14 @@ impl Check for LittlesLaw {
         match self.judge(view.now()) {
             Ok(()) => Conclusion::Holds,
             Err(text) => Conclusion::Violated(Finding { hosts: Vec::new(), text }),
+        }
+    }
+
+    fn evidence(&self, view: &View<'_>) -> Evidence {
+        match self.0.on_their_way(view.now()) {
+            Some(_) if self.0.records_acked + self.0.records_failed > 0 => Evidence::default(),
+            _ => Evidence::default()
+                .gap("`littles_law` checked nothing: no record completed during the load"),
         }
     }
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use broker::Place;
 use broker::event::{BrokerEvent, GroupEvent};
 use kernel::check::{Check, Fact, Finding, View};
+use kernel::evidence::Evidence;
 use kernel::registry::CheckWord;
 
 use crate::readers::Done;
@@ -25,6 +26,8 @@ pub const WORD: CheckWord = always(
 #[derive(Default)]
 struct NoneSkipped {
     done: BTreeMap<(Arc<str>, Place), Done>,
+    /// Records that members processed, repeats included.
+    consumed: u64,
 }
 
 impl NoneSkipped {
@@ -40,6 +43,7 @@ impl NoneSkipped {
     fn judge(&mut self, event: &GroupEvent) -> Result<(), String> {
         match event {
             GroupEvent::Consumed { place, group, first, end, .. } => {
+                self.consumed += u64::try_from(end - first).unwrap_or(0);
                 self.done.entry((group.clone(), place.clone())).or_default().add(*first, *end);
             }
             GroupEvent::Commits { place, group, offset, .. } => {
@@ -70,6 +74,14 @@ impl Check for NoneSkipped {
         }
         let judged = fact.get().map_or(Ok(()), |event| self.judge(event));
         judged.map_err(|text| Finding::at(fact.host, text))
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        // Brokers promise this also in scenarios without a group.
+        match self.consumed {
+            0 => Evidence::default(),
+            consumed => Evidence::default().count(consumed, "records consumed by groups"),
+        }
     }
 }
 

@@ -55,5 +55,6 @@ mod tank;
 mod tidy;
 mod transcripts;
 mod tune;
+mod vacuity;
 mod verdicts;
 mod verify;

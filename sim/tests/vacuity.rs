@@ -1,0 +1,215 @@
+//! A run on the built-in nodes does not pass when nothing was tested, and its metrics account for every
+//! operation. Most tests pair a scenario that tests nothing with a control that differs in one value and
+//! passes.
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::program::{json, refused, run, scratch, wavetank};
+
+const STORE: &str = "[cluster]\nnode = 'store'\nhosts = 3\n\
+                     [[workload]]\nkind = 'kv_write'\nclients = 1\nvalue = '1KB'\nthink = '20ms'\n";
+const BROKER: &str = "[cluster]\nnode = 'broker'\nhosts = 1\n\
+                      [[workload]]\nkind = 'kafka_async'\ntopic = 'orders'\nrate = 100\n";
+const OUTAGE: &str = "[[fault]]\nkind = 'crash'\non = 'n1'\nwhen = '1s'\nlasts = '2s'\n";
+
+/// Writes a scenario with a load of 4 s and returns its path.
+fn scenario(name: &str, tables: &[&str]) -> String {
+    let path = scratch(&format!("vacuity-{name}")).join(format!("{name}.toml"));
+    let head = "title = 'A test'\nprofile = 'ssd_lan'\nduration = '4s'\n";
+    fs::write(&path, head.to_string() + &tables.concat()).expect("a scratch file");
+    path.display().to_string()
+}
+
+/// Asserts that the scenario passes as it is, and is vacuous with each of the `--set` arguments.
+fn vacuous_with(path: &str, changes: &[&str]) {
+    assert_eq!(run(path)["verdict"], "pass", "{path}");
+    for change in changes {
+        assert_eq!(run(&format!("{path} --set {change}"))["verdict"], "vacuous", "{change}");
+    }
+}
+
+fn metric(run: &Value, name: &str) -> f64 {
+    run["measures"][name].as_f64().unwrap_or_else(|| panic!("no {name} in {run}"))
+}
+
+fn sum(run: &Value, names: &[&str]) -> f64 {
+    names.iter().map(|name| metric(run, name)).sum()
+}
+
+#[test]
+fn consumers_that_read_nothing_are_vacuous() {
+    for kind in ["kafka_group", "kafka_consumer"] {
+        let readers = format!("[[workload]]\nkind = '{kind}'\ntopic = 'orders'\n");
+        let path = scenario(kind, &[BROKER, &readers]);
+        vacuous_with(&path, &["workload.1.topic=ordres"]);
+        let output = wavetank(&["run", &path, "--set", "workload.1.topic=ordres"]);
+        assert_eq!(output.status.code(), Some(6));
+        // Faults excuse consumers that they starve, but not a topic that no workload writes to.
+        let starved = scenario(kind, &[BROKER, &readers, "stagger = '1h'\n", OUTAGE]);
+        vacuous_with(&starved, &["workload.1.topic=ordres", "fault.0.chance=0%"]);
+    }
+}
+
+#[test]
+fn one_busy_workload_does_not_cover_for_an_idle_one() {
+    let second = "[[workload]]\nkind = 'kafka_async'\ntopic = 'events'\nrate = 10\nreplicas = 1\n";
+    vacuous_with(&scenario("producers", &[BROKER, second]), &["workload.1.replicas=3"]);
+    for kind in ["kv_write", "kv_mixed", "await_leader"] {
+        let misplaced = scenario(kind, &[BROKER, &format!("[[workload]]\nkind = '{kind}'\n")]);
+        assert_eq!(run(&misplaced)["verdict"], "vacuous", "{kind}");
+    }
+}
+
+#[test]
+fn an_operation_that_cannot_take_effect_is_vacuous() {
+    let add = "[[workload]]\nkind = 'operate'\nact = 'add'\nmember = 'n3'\n[cluster.config]\nvoters = 2\n";
+    let never = [
+        "workload.1.at=9s",
+        "workload.1.act=remove",
+        "workload.1.act=transfer",
+        "workload.1.member=n2",
+    ];
+    vacuous_with(&scenario("operate", &[STORE, add]), &never);
+    let changes = "[[workload]]\nkind = 'reconfigure'\nleast = 2\n";
+    vacuous_with(&scenario("reconfigure", &[STORE, changes]), &["workload.1.least=3"]);
+}
+
+#[test]
+fn an_operation_that_faults_starve_is_not_vacuous() {
+    let remove =
+        "[[workload]]\nkind = 'operate'\nat = '1500ms'\nact = 'remove'\nwithin = '500ms'\n";
+    let starved = run(&scenario("starved", &[STORE, remove, &OUTAGE.replace("n1", "each")]));
+    assert_eq!((&starved["verdict"], metric(&starved, "failures")), (&"pass".into(), 1.0));
+}
+
+#[test]
+fn a_check_whose_subject_is_missing_is_vacuous() {
+    let once = "idempotent = 'on'\n[check]\nalways = ['acked_never_lost', 'idempotent_once']\n";
+    vacuous_with(&scenario("idempotent", &[BROKER, once]), &["workload.0.idempotent=off"]);
+    for (name, node, more) in [
+        ("goodput_back(50%)", STORE, ""),
+        (
+            "group_settles",
+            BROKER,
+            "[[workload]]\nkind = 'kafka_group'\ntopic = 'orders'\ncommit_every = '1s'\n",
+        ),
+    ] {
+        let check = format!("[check]\neventually = ['{name}']\n");
+        vacuous_with(
+            &scenario("recovery", &["recovery = '4s'\n", node, more, &check]),
+            &["recovery=0s"],
+        );
+    }
+}
+
+#[test]
+fn rows_that_are_never_read_back_are_vacuous() {
+    let grid = "[cluster]\nnode = 'grid'\nhosts = 3\n\
+                [[workload]]\nkind = 'data_streamer'\npage = 100\nrows = 2000\n";
+    let path = scenario("rows", &[grid]);
+    let whole = run(&format!("{path} --set duration=60s"));
+    assert_eq!((&whole["verdict"], metric(&whole, "rows_acked")), (&"pass".into(), 2000.0));
+    assert_eq!(metric(&whole, "rows_unacked"), 0.0);
+    let cut = run(&format!("{path} --set workload.0.rows=100000000"));
+    assert_eq!(cut["verdict"], "vacuous");
+    assert!(metric(&cut, "rows_acked") > 0.0, "{cut}");
+}
+
+#[test]
+fn a_trigger_on_another_nodes_event_is_refused() {
+    let fault = |event| format!("[[fault]]\nkind = 'crash'\nwhen = {{ event = '{event}' }}\n");
+    let path = scenario("trigger", &[STORE, &fault("isr_changed")]);
+    refused(&["run", &path], 65, "`store` nodes record: ");
+    // The clients of a workload record their events on any kind of node.
+    let clients = BROKER.replace("broker", "store");
+    let path = scenario("trigger", &[&clients, &fault("records_told")]);
+    assert_eq!(wavetank(&["show", &path]).status.code(), Some(0));
+}
+
+#[test]
+fn an_outage_counts_from_the_submission_of_a_record() {
+    let path = scenario("outage", &[BROKER, OUTAGE]);
+    assert!(metric(&run(&path), "no_ack_max") >= 2000.0);
+    let until_the_end = run(&format!("{path} --set fault.0.lasts=9s"));
+    assert!(metric(&until_the_end, "no_ack_max") >= 2900.0, "{until_the_end}");
+}
+
+#[test]
+fn every_record_is_in_exactly_one_count() {
+    let counts = ["records_acked", "records_failed", "records_unfinished"];
+    let path =
+        scenario("records", &[BROKER, "count = 250\ntimeout = '500ms'\nretries = 1000\n", OUTAGE]);
+    let expired = run(&path);
+    assert_eq!((sum(&expired, &counts[..2]), metric(&expired, counts[2])), (250.0, 0.0));
+    assert!(metric(&expired, "records_failed") >= 100.0 && metric(&expired, "failures") > 0.0);
+    let queued = run(&format!("{path} --set fault.0.lasts=9s workload.0.timeout=30s"));
+    assert!(sum(&queued, &counts) == 250.0 && metric(&queued, counts[2]) >= 100.0, "{queued}");
+    // Closed loops: each thread or worker has exactly one send outstanding when the load ends.
+    for (load, outstanding) in [
+        ("kind = 'kafka_sync'\nthreads = 4\nthink = '20ms'", 4.0),
+        ("kind = 'kafka_worker_pool'\nworkers = 1\npartitions = 1\nrecords = 10", 10.0),
+    ] {
+        let tables = format!("[cluster]\nnode = 'broker'\nhosts = 1\n[[workload]]\n{load}\n");
+        let stuck = run(&scenario("records", &[&tables, &OUTAGE.replace("2s", "9s")]));
+        assert_eq!(metric(&stuck, "records_unfinished"), outstanding, "{load}");
+    }
+}
+
+#[test]
+fn every_operation_is_in_exactly_one_count() {
+    let outage = OUTAGE.replace("n1", "each").replace("2s", "9s");
+    for kind in ["kv_write", "kv_mixed"] {
+        let path = scenario("operations", &[&STORE.replace("kv_write", kind), &outage]);
+        let trace = wavetank(&["run", &path, "--trace", "full"]).stdout;
+        let trace = String::from_utf8(trace).expect("UTF-8");
+        let requests = [": put ", ": get ", ": cas ", ": delete ", ": range "];
+        let is_request =
+            |line: &&str| line.contains(" op ") && requests.iter().any(|r| line.contains(r));
+        let invoked = trace.lines().filter(is_request).count() as f64;
+        let run = run(&path);
+        assert_eq!(sum(&run, &["acks", "failures", "unknowns", "unfinished"]), invoked, "{kind}");
+        assert_eq!(metric(&run, "unfinished"), 1.0, "{kind}");
+    }
+}
+
+#[test]
+fn a_seed_list_for_other_scenarios_is_refused() {
+    let path = scenario("tiny", &[STORE]);
+    let list = path.replace("tiny.toml", "seeds");
+    let sweep = ["sweep", &path, "--seeds-from", &list, "--shard", "1/2"];
+    for (text, why) in [
+        ("3 tniy\n", ":1: no scenario `tniy`; did you mean `tiny`"),
+        ("3 swarm\n", "nothing was run"),
+    ] {
+        fs::write(&list, text).expect("a scratch file");
+        refused(&sweep, 65, why);
+    }
+    for text in ["", "3 tiny\n4 swarm\n"] {
+        fs::write(&list, text).expect("a scratch file");
+        refused(&sweep, 0, "no seed to run");
+    }
+}
+
+#[test]
+fn a_search_that_runs_out_of_time_says_so() {
+    let line = "cause swarm --seed 61 --plant vote_before_fsync --branches 1 --rungs 2";
+    assert_eq!(json(line)[0]["complete"], true);
+    let hurried = format!("{line} --budget 1ns");
+    assert_eq!(json(&hurried)[0]["complete"], false);
+    let text = wavetank(&hurried.split(' ').collect::<Vec<_>>()).stdout;
+    let text = String::from_utf8(text).expect("UTF-8");
+    assert!(text.contains("ran out of time") && !text.contains("No instant"), "{text}");
+}
+
+#[test]
+fn the_default_settle_does_not_cap_leader_within() {
+    let slow = "[cluster.config]\nelection_timeout = '12s..14s'\n\
+                [check]\nmin_acks = 0\neventually = ['leader_within(60s)']\n";
+    let path =
+        scenario("settle", &[STORE, slow, &OUTAGE.replace("n1", "each").replace("2s", "9s")]);
+    assert_eq!(run(&path)["verdict"], "pass");
+    let capped = run(&format!("{path} --set settle=1s"));
+    assert!(capped["violations"][0].to_string().contains("`settle` ended the wait"), "{capped}");
+}
