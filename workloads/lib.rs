@@ -63,7 +63,7 @@ cfg_if! {
 /// them.
 fn with_events(mut word: Word<Arc<dyn Workload>>) -> Word<Arc<dyn Workload>> {
     word.events = match word.word {
-        "program" => &[programs::ProgramEvent::WORDS],
+        "program" | "wire_put" => &[programs::ProgramEvent::WORDS, programs::HistoryEvent::WORDS],
         "kafka_group" => &[RecordEvent::WORDS, GroupEvent::WORDS],
         kafka if kafka.starts_with("kafka_") => &[RecordEvent::WORDS],
         _ => &[],

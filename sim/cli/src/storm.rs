@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use host::unit::parse_duration;
+use kernel::outcome::exit;
 
 use crate::args::{Changes, CheckFlags, Format, Runner, Sweep, quoted, seed, seeds, setting};
 use crate::ledger::sum;
@@ -156,7 +157,7 @@ pub fn storm(session: &Session, args: &Args) -> Result<i32, Failure> {
         is_storm: true,
     };
     let code = crate::sweep::sweep(session, &sweep)?;
-    if args.format == Format::Human {
+    if args.format == Format::Human && ![exit::VACUOUS, exit::INTERRUPTED].contains(&code) {
         let program = session.registry.program();
         let typed = sweep.changes.typed();
         out(&format!("  more       {program} sweep {} --seeds 0..1000{typed}\n", quoted(&asked)));

@@ -210,14 +210,16 @@ impl Order<'_> {
         if let Some(failure) = trouble {
             return Err(lock(&board).give_up(failure));
         }
+        if lock(&board).is_misconfigured {
+            // It was no signal that stopped the workers. One that came meanwhile ends the process by itself.
+            interrupt.stop().store(false, Ordering::SeqCst);
+        }
         let interrupted = interrupt.came();
         let mut board = lock(&board);
         if interrupted {
             board.finish(exit::INTERRUPTED);
             return Ok(exit::INTERRUPTED);
         }
-        // The next scenario of `all` runs whatever stopped this one.
-        interrupt.stop().store(false, Ordering::SeqCst);
         board.tell(u64::MAX);
         board.tally.cut_short = !board.is_misconfigured && board.tally.seeds < self.seeds.count();
         board.tally.partial |= board.is_misconfigured;

@@ -136,7 +136,9 @@ pub fn examine(
     outcome.verdict = Verdict::Vacuous;
     outcome.class = None;
     outcome.violations.clear();
-    outcome.undecided = vec![mistake.text.clone()];
+    // An unsupported syscall stays among the reasons: it may be the cause.
+    outcome.undecided.retain(|why| !evidence.gaps.contains(why));
+    outcome.undecided.insert(0, mistake.text.clone());
     evidence.operations.clear();
     evidence.mistake = Some(mistake);
     Ok(examined)

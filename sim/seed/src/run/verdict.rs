@@ -34,26 +34,14 @@ pub(super) fn judge(
     // Among several the lowest exit code wins, and that of safety is the lowest.
     let class = if history.unsafe_at.is_some() { Some(Class::Safety) } else { report.class };
     let min_acks = plan.min_acks(scenario.min_acks);
-    let mistake = evidence.mistake.as_ref().map(|mistake| mistake.kind);
-    let verdict = match class {
-        Some(_) => Verdict::Fail,
-        None if mistake == Some(MistakeKind::ClientOutput) => Verdict::Unknown,
-        None if mistake.is_some() || !evidence.gaps.is_empty() => Verdict::Vacuous,
-        None if history.acks < min_acks => Verdict::Vacuous,
-        None if !undecided.is_empty() => Verdict::Unknown,
-        None if shown.is_empty() => Verdict::Pass,
-        None if shown.iter().all(|s| s.holds) => Verdict::Shown,
-        None => Verdict::NotShown,
+    let inconclusive = inconclusive(&evidence, (history.acks, min_acks), &mut undecided);
+    let verdict = match (class, inconclusive) {
+        (Some(_), _) => Verdict::Fail,
+        (None, Some(verdict)) => verdict,
+        (None, None) if shown.is_empty() => Verdict::Pass,
+        (None, None) if shown.iter().all(|s| s.holds) => Verdict::Shown,
+        (None, None) => Verdict::NotShown,
     };
-    if history.acks < min_acks && mistake.is_none() {
-        let acks = history.acks;
-        undecided
-            .push(format!("{acks} operations were acknowledged; min_acks asks for {min_acks}"));
-    }
-    // A mistake in the setup is reported only once a run without faults has confirmed it.
-    let confirmed = evidence.mistake.iter().filter(|mistake| mistake.kind != MistakeKind::Setup);
-    undecided.extend(confirmed.map(|mistake| mistake.text.clone()));
-    undecided.extend(evidence.gaps.iter().cloned());
     let seen = world.moments.seen();
     let moments = seen.map(|(at, host, word)| (at, world.hosts[host].name.clone(), word)).collect();
     let sometimes = history.watches.iter().filter(|w| w.claim == Property::Sometimes);
@@ -92,6 +80,29 @@ pub(super) fn judge(
         sight: report.sight,
     };
     Ok(Examined { outcome, evidence })
+}
+
+/// `Vacuous` or `Unknown` if the run cannot pass. The reasons go before those that `undecided` already has.
+fn inconclusive(
+    evidence: &Evidence,
+    (acks, min_acks): (u64, u64),
+    undecided: &mut Vec<String>,
+) -> Option<Verdict> {
+    let mistake = evidence.mistake.as_ref();
+    // A mistake in the setup is reported only once a run without faults has confirmed it.
+    let confirmed = mistake.filter(|mistake| mistake.kind != MistakeKind::Setup);
+    let mut reasons: Vec<String> = confirmed.iter().map(|mistake| mistake.text.clone()).collect();
+    reasons.extend(evidence.gaps.iter().cloned());
+    if acks < min_acks && mistake.is_none() {
+        reasons.push(format!("{acks} operations were acknowledged; min_acks asks for {min_acks}"));
+    }
+    let verdict = match mistake.map(|mistake| mistake.kind) {
+        Some(MistakeKind::ClientOutput) => Some(Verdict::Unknown),
+        None if reasons.is_empty() => (!undecided.is_empty()).then_some(Verdict::Unknown),
+        _ => Some(Verdict::Vacuous),
+    };
+    undecided.splice(..0, reasons);
+    verdict
 }
 
 /// The evidence of the checks, the loads and the plan.
