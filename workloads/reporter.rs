@@ -10,7 +10,7 @@ use judge::Datum;
 use judge::recorded::Kind;
 use kernel::event::OpEnd;
 use kernel::workload::Client;
-use programs::{HistoryEvent, Request};
+use programs::{HistoryEvent, ProgramEvent, Request};
 
 /// Records one run of a client.
 #[derive(Clone)]
@@ -57,6 +57,7 @@ impl Reporter {
 
     /// Records a line that looks like an operation and cannot be used as one.
     pub(crate) fn reject(&self, line: String, why: String) {
+        self.client.host.emit(ProgramEvent::Untold { why: why.clone() });
         self.client.host.emit(HistoryEvent::Rejected { line, why });
     }
 

@@ -49,7 +49,8 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Clients write and read keys of a service that is not ours, and read them back after the final fault.";
+pub const ABOUT: &str =
+    "Clients write and read keys of any service, and read them back after the final fault.";
 
 /// The pause before a client connects again, or retries a read-back.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);

@@ -27,10 +27,10 @@ use kernel::registry::CheckWord;
 use crate::always;
 use crate::client_history::{ByClient, Level};
 
-pub const WORD: CheckWord =
-    always("every acknowledged write reads back after all hosts lost power at once", |argument| {
-        ByClient::<AckedDurable>::make(argument, Level::Durable)
-    });
+pub const WORD: CheckWord = always(
+    "every acknowledged write reads back after the final fault (by default all hosts lose power)",
+    |argument| ByClient::<AckedDurable>::make(argument, Level::Durable),
+);
 
 /// An operation: (client's host, its number).
 type Op = (usize, u64);

@@ -127,9 +127,25 @@ impl ClientHistory {
         }
     }
 
+    /// When operations stopped succeeding, if they did for the whole second half of the load.
+    fn stalled_since(&self, load_ended_ns: Time) -> Option<Time> {
+        let load = self.operations.iter().filter(|op| !self.runs[op.run].is_final);
+        // Failure is an ordinary answer to a cas, a dequeue, a lock or a transaction.
+        let is_plain =
+            |op: &Operation| matches!(op.request.f.as_str(), "read" | "get" | "write" | "put");
+        let is_answered =
+            |op: &&Operation| op.kind == Kind::Ok || (op.kind == Kind::Fail && !is_plain(op));
+        let last_answer = load.clone().filter(is_answered).filter_map(|op| op.completed).max()?;
+        let unanswered =
+            load.filter(|op| !is_answered(op) && op.completed.is_none_or(|at| at > last_answer));
+        let since_ns = unanswered.map(|op| op.invoked.max(last_answer).at_ns).min()?;
+        let began_ns = self.runs.first()?.started.at_ns;
+        (load_ended_ns.saturating_sub(since_ns) > since_ns - began_ns).then_some(since_ns)
+    }
+
     /// The history as it is judged, one map of EDN for each event, with the time of each.
     pub(crate) fn edn(&self) -> Vec<(Time, String)> {
-        let entries = self.prepare().entries;
+        let entries = self.prepare(false).entries;
         entries.iter().map(|(_, entry)| (entry.time_ns.unwrap_or_default(), entry.edn())).collect()
     }
 }

@@ -33,6 +33,12 @@ struct Attempts {
     succeeded: u64,
 }
 
+impl Attempts {
+    fn failed(self) -> u64 {
+        self.made - self.succeeded
+    }
+}
+
 /// What one host has shown of itself.
 #[derive(Default)]
 struct HostOutput {
@@ -57,6 +63,10 @@ struct TestSetup {
     /// Whether the run has something that this check cannot assess: clients of another kind, or a node that
     /// is not a program and has failed.
     is_foreign: bool,
+    /// The clients whose current run has had an operation succeed.
+    is_served: BTreeSet<usize>,
+    /// A client whose run was served and failed all the same, before any fault had an effect.
+    failed_by_itself: Option<String>,
     rejected: Option<String>,
     /// The history and the faults, if the run has an observer.
     history: ClientHistory,
@@ -114,6 +124,7 @@ impl TestSetup {
                 let attempts = if request.is_read() { &mut self.reads } else { &mut self.writes };
                 attempts.made += u64::from(made);
                 attempts.succeeded += u64::from(kind == Kind::Ok);
+                self.is_served.extend((kind == Kind::Ok).then_some(host));
             }
         };
         match event {
@@ -122,12 +133,25 @@ impl TestSetup {
             HistoryEvent::Reported { request, kind, .. } => count(request, true, *kind),
             HistoryEvent::RunStarted { is_final } => {
                 self.clients.insert(host, *is_final);
+                self.is_served.remove(&host);
             }
             HistoryEvent::RunExited { code } => {
                 let commands =
                     if is_final { &mut self.final_commands } else { &mut self.load_commands };
                 commands.made += 1;
                 commands.succeeded += u64::from(*code == 0);
+                if *code != 0
+                    && !is_final
+                    && self.is_served.contains(&host)
+                    && !view.faults_had_effect()
+                {
+                    let last = self.hosts.get(&host).and_then(|output| output.last_lines.back());
+                    let name = view.name(host);
+                    let quote = last.map_or(String::new(), |line| format!("\n{name} | {line}"));
+                    self.failed_by_itself.get_or_insert(format!(
+                        "{name} exited with {code} without any fault{quote}"
+                    ));
+                }
             }
             HistoryEvent::Rejected { line, why } => {
                 let host = view.name(host);
@@ -251,8 +275,21 @@ impl Check for TestSetup {
         if self.has_no_success(view) {
             return evidence.mistake(MistakeKind::Setup, self.diagnosis(view));
         }
-        if self.clients.is_empty() || self.operations() > 0 {
+        if self.clients.is_empty() {
             return evidence;
+        }
+        if let Some(text) =
+            self.failed_by_itself.as_ref().filter(|_| self.load_commands.succeeded == 0)
+        {
+            return evidence.gap(format!("every client run of the load failed; {text}"));
+        }
+        if self.operations() > 0 {
+            let failures = [
+                (self.writes.failed() + self.reads.failed(), "operations failed or timed out"),
+                (self.load_commands.failed(), "client runs failed"),
+            ];
+            let failures = failures.into_iter().filter(|(count, _)| *count > 0);
+            return failures.fold(evidence, |evidence, (count, what)| evidence.count(count, what));
         }
         let commands = self.load_commands.succeeded + self.final_commands.succeeded;
         evidence

@@ -230,9 +230,53 @@ fn a_server_that_a_fault_keeps_from_starting_is_a_finding() {
 }
 
 #[test]
+fn a_server_that_a_fault_hangs_before_the_first_write_is_a_finding() {
+    if !tool_works(&["python3", "--version"]) {
+        return;
+    }
+    let lab = Lab::new("hangs");
+    lab.file("store.py", STORE);
+    let server = "sh -c 'test -e lock && sleep 1000; touch lock; exec store.py 0.0.0.0 fsync'";
+    let text = format!(
+        "title = 'test'\nprofile = 'ssd_lan'\nduration = '2s'\n[cluster]\nhosts = 1\n\
+         program = \"{server}\"\n[[workload]]\nkind = 'wire_put'\nprotocol = 'http'\nport = 8080\n\
+         clients = 1\ndelay = '1s'\n[[fault]]\nkind = 'crash'\nwhen = '100ms'\nlasts = '100ms'\n{DURABLE}"
+    );
+    lab.file("test.toml", &text).run("run test.toml").expect(1, &["does not answer reads"]);
+}
+
+#[test]
+fn a_load_that_breaks_down_without_a_fault_is_no_pass() {
+    let lab = Lab::new("breaks_down");
+    lab.scenario(IDLE, DURABLE);
+    let open = event("invoke", 0, "read", "null");
+    let write = sequence(&[("write", "1", "1")]);
+    let read = sequence(&[("read", "null", "1")]);
+    for (ending, phrase) in
+        [("sleep 1000", "did the server hang"), ("echo NameError; exit 1", "c1 | NameError")]
+    {
+        lab.client(&[&write[0], &write[1], &open], &lines(&read));
+        let script = fs::read_to_string(lab.0.join("client.sh")).unwrap();
+        lab.file("client.sh", &script.replace("else :", &format!("sleep 0.01; {ending}\nelse :")));
+        let said = lab.run("run test.toml --set think=0ns");
+        said.expect(6, &[phrase]);
+    }
+}
+
+#[test]
+fn a_known_mistake_still_fails_a_sweep() {
+    let lab = Lab::new("known");
+    lab.client(&["{'f': 'write'}"], &[]).scenario(IDLE, DURABLE);
+    lab.run("sweep test.toml --seeds 0..2 --known known.jsonl --remember").expect(6, &[]);
+    lab.run("sweep test.toml --seeds 0..2 --known known.jsonl --new-only")
+        .expect(6, &["not valid JSON"]);
+}
+
+#[test]
 fn the_time_for_reading_back_is_not_capped() {
     let lab = Lab::new("within");
-    let script = "#!/bin/sh\n[ $WAVETANK_PHASE = load ] || [ $(date +%s) -gt 1767225630 ] || { sleep 5; exit 1; }\n";
+    let script = "#!/bin/sh\n[ $WAVETANK_PHASE = load ] || [ $(date +%s) -gt 1767225630 ] || \
+                  { sleep 5; exit 1; }\n";
     lab.file("client.sh", script)
         .scenario(IDLE, "within = '60s'\n[check]\nalways = ['command_succeeds']");
     lab.run("run test.toml").expect(0, &[]);
@@ -338,8 +382,8 @@ fn a_storm_is_a_sweep() {
     lab.run(&format!("{storm} --out kept -- sleep 1000"))
         .expect(1, &["4 of 4 seeds are there already"]);
     lab.client(&[WRITE], &[READ]);
-    let said = lab.run(&format!("{storm} --out kept -- sleep 1000"));
-    assert!(said.text.contains("or of the programs under test"), "{}", said.raw);
+    lab.run(&format!("{storm} --out kept -- sleep 1000"))
+        .expect(65, &["of the programs under test"]);
 }
 
 #[test]

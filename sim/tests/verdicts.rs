@@ -84,7 +84,7 @@ fn faults_that_never_do_anything_fail_a_sweep_and_say_why() {
     let spared = scenario("spared", &[], wiped);
     let text = page(&spared);
     let why = "no fault had an effect: [tolerates] spares n2 (forgets = 0)";
-    assert!(text.contains(&format!("PASS\n  1 claim held; {why}\n")), "{text}");
+    assert!(text.contains(&format!("PASS\n  {why}\n  1 check held\n")), "{text}");
     assert!(text.contains("1 fired, 1 in vain") && text.contains("in vain: [tolerates]"), "{text}");
     let (runs, summary) = sweep(&spared, "0..4");
     for run in &runs {
@@ -145,10 +145,13 @@ fn a_scenario_without_checks_has_those_of_its_node() {
     let keys: Vec<&str> = own.filter_map(|line| line.split_whitespace().next()).collect();
     assert_eq!(keys, ["check.always", "check.eventually"], "{shown}");
     let text = page(&bare);
-    assert!(text.contains("PASS\n  7 claims held; there was no fault\n"), "{text}");
+    assert!(text.contains(" read back, 0 faults injected\n  7 checks held\n"), "{text}");
     let none = scenario("none", &[("4s", "1s")], "[check]\nalways = []\n");
     let text = page(&none);
-    assert!(text.contains("PASS\n  no claim was watched, so nothing could fail"), "{text}");
+    assert!(
+        text.contains("PASS\n  0 faults injected\n  no check is enabled, so nothing could fail"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -177,6 +180,10 @@ fn a_grid_is_not_held_to_the_length_of_its_load() {
         ("kv_write\"\nclients = 2\nvalue = \"1KB\"", "data_streamer\"\npage = 100"),
         ("count = 100000\nthink = \"5ms..15ms\"\nwithin = \"1s\"", "rows = 1_000_000"),
     ];
-    let text = page(&scenario("unloaded", &sets, ""));
-    assert!(text.contains("PASS\n  4 claims held; there was no fault\n"), "{text}");
+    let run = run(&scenario("unloaded", &sets, ""));
+    // Its rows were not read back, so it is no pass either.
+    assert_eq!(
+        (&run["verdict"], &run["violations"]),
+        (&"vacuous".into(), &Value::Array(Vec::new()))
+    );
 }

@@ -5,6 +5,7 @@
 //! Two forms are operations. An *event* is Jepsen's, in JSON or EDN: `{"type": "invoke", "f": "read", ..}`.
 //! The *short form* reports a whole operation after the fact: `{"f": "write", "key": "a", "in": 1}`.
 
+use host::settings::nearest;
 use judge::Datum;
 use judge::recorded::{Entry, Kind};
 use programs::Request;
@@ -24,16 +25,25 @@ const EXPECTED: &str = concat!(
     r#"{"type": "invoke", "process": 0, "f": "write", "key": "a", "value": 1}"#
 );
 const EVENT_TYPES: [&str; 4] = ["invoke", "ok", "fail", "info"];
-/// Fields that a short-form read may have. With any other, a missing `out` is taken for a misspelling.
-const READ_FIELDS: [&str; 7] = ["f", "key", "status", "process", "client", "id", "error"];
+/// Fields that a short-form read has in the place of `out` by mistake. Without any, a missing `out` is null.
+const RESULT_FIELDS: [&str; 9] =
+    ["in", "value", "val", "v", "result", "res", "output", "got", "data"];
 
 /// The operation on a line, `None` for ordinary output, or why the line is not a valid operation.
 pub(super) fn parse(line: &str, is_stdout: bool) -> Result<Option<Printed>, String> {
     let line = line.trim_start_matches('\u{feff}').trim();
     if let Some(object) = json_object(line) {
-        return if is_operation(&object) { json_operation(line, &object) } else { Ok(None) };
+        if is_operation(&object) {
+            return json_operation(line, &object);
+        }
+        // Go's encoding/json keeps the capitals of a struct's fields.
+        let lowercase =
+            object.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
+        let why = "field names are in lower case: `type`, `process`, `f`, `key`, `value`";
+        return if is_operation(&lowercase) { Err(why.to_string()) } else { Ok(None) };
     }
-    let is_edn = line.starts_with(['{', '#']) && (line.contains(":f ") || line.contains(":type "));
+    let marks = [":f ", ":type :invoke", ":type :ok"];
+    let is_edn = line.starts_with(['{', '#']) && marks.iter().any(|mark| line.contains(mark));
     if is_edn {
         return event(line);
     }
@@ -88,7 +98,7 @@ fn json_operation(line: &str, object: &Map<String, Value>) -> Result<Option<Prin
         return short_form(object).map(Some);
     }
     // Without its key, every operation would be judged as one on the same register.
-    let is_like_key = |name: &&String| host::settings::nearest(name, ["key"]).is_some();
+    let is_like_key = |name: &&String| nearest(name, ["key"]).is_some();
     if let Some(name) = object.keys().find(is_like_key).filter(|_| !object.contains_key("key")) {
         return Err(format!("there is no field `{name}`; the key goes into `key`"));
     }
@@ -114,7 +124,11 @@ fn short_form(object: &Map<String, Value>) -> Result<Printed, String> {
             ("write", input, Datum::Absent)
         }
         "read" | "get" => {
-            let stray = object.keys().find(|name| !READ_FIELDS.contains(&name.as_str()));
+            let stray = object.keys().find(|name| {
+                let name = name.to_lowercase();
+                RESULT_FIELDS.contains(&name.as_str())
+                    || (name.len() > 2 && nearest(&name, ["out"]).is_some())
+            });
             if let Some(name) = stray.filter(|_| kind == Kind::Ok && !object.contains_key("out")) {
                 return Err(format!(
                     "a read has `{name}` but no `out`, the value that was read or null"
@@ -147,10 +161,13 @@ fn short_form(object: &Map<String, Value>) -> Result<Printed, String> {
 
 fn status(status: Option<&Value>) -> Result<Kind, String> {
     let Some(status) = status.filter(|status| !status.is_null()) else { return Ok(Kind::Ok) };
+    // Any other word means that the outcome is unknown, which is safe unless it was meant as success.
+    let success = ["ok", "okay", "success", "succeeded", "done", "acked"];
     match status.as_str() {
         Some("ok") => Ok(Kind::Ok),
         Some("fail") => Ok(Kind::Fail),
-        Some("info" | "unknown" | "timeout" | "error") => Ok(Kind::Info),
+        Some(word) if !success.contains(&word.to_lowercase().as_str()) => Ok(Kind::Info),
+        None if *status == true || matches!(status.as_u64(), Some(200..=299)) => Ok(Kind::Ok),
         _ => Err(format!("`status` is {status}; expected \"ok\", \"fail\" or \"info\"")),
     }
 }
@@ -198,8 +215,11 @@ mod tests {
             short(r#"{"f": "put", "key": "a", "in": 1}"#),
             (r#"write "a" = 1"#.into(), Kind::Ok)
         );
-        assert_eq!(short("\u{feff}{\"f\":\"read\",\"key\":7}\r").0, "read 7 -> null");
-        assert_eq!(short(r#"{"f":"write","key":"a","in":1,"status":"unknown"}"#).1, Kind::Info);
+        assert_eq!(short("\u{feff}{\"f\":\"read\",\"key\":7,\"ts\":1}\r").0, "read 7 -> null");
+        assert_eq!(
+            short(r#"{"f":"write","key":"a","in":1,"status":"indeterminate"}"#).1,
+            Kind::Info
+        );
         assert!(short(r#"{"f":"cas","key":"a","in":[1,2],"out":false}"#).0.ends_with("-> false"));
     }
 
@@ -226,6 +246,7 @@ mod tests {
         for line in [
             "",
             "hello",
+            "{:type :connected}",
             "{",
             r#"{"level": "info", "f": "main.go", "msg": "up"}"#,
             r#"{"type": "info", "message": "connected"}"#,
@@ -251,6 +272,7 @@ mod tests {
             (r#"{"f": "write", "key": "a", "value": 1}"#, "no `in`"),
             (r#"{"f": "read", "key": "a", "value": 1}"#, "has `value` but no `out`"),
             (r#"{"op": "write", "key": "a", "in": 1}"#, "`f` is missing"),
+            (r#"{"F": "write", "Key": "a", "In": 1}"#, "lower case"),
             (r#"{"f": "write", "in": 1}"#, "`key` is missing"),
             (r#"{"f": "write", "key": "a", "in": 1, "status": "OK"}"#, "`status` is \"OK\""),
             (r#"{"f": "cas", "key": "a", "in": 1}"#, "[expected, new]"),

@@ -10,7 +10,7 @@ use kernel::evidence::{Evidence, MistakeKind};
 use programs::HistoryEvent;
 
 use super::ClientHistory;
-use super::explain::{Explanation, Narrator, hint};
+use super::explain::{Explanation, Narrator, hint, seconds};
 use super::prepare::Prepared;
 
 /// The search steps that one history may cost: a few seconds.
@@ -93,11 +93,14 @@ impl HistoryCheck {
         if self.history.is_incomplete || self.history.operations.is_empty() {
             return Conclusion::Holds;
         }
-        let prepared = self.history.prepare();
+        let prepared = self.history.prepare(self.level == Level::Durable);
         let report = match self.report(&prepared) {
             Ok(report) => report,
             Err(why) => {
-                let text = format!("the clients' history cannot be judged: {why}");
+                let advice =
+                    "; for a system that does not promise fresh reads, use --allow-stale-reads";
+                let advice = if why.contains("not checked for being") { advice } else { "" };
+                let text = format!("the clients' history cannot be judged: {why}{advice}");
                 self.evidence = Evidence::default().mistake(MistakeKind::ClientOutput, text);
                 return Conclusion::Holds;
             }
@@ -105,14 +108,17 @@ impl HistoryCheck {
         let narrator = Narrator { history: &self.history, prepared: &prepared, host_name };
         let mut evidence = self.counts(&report, &prepared);
         let unread = report.counts.first_unread.and_then(|index| narrator.operation_at(index));
-        let explanation = match (&report.violation, unread, &self.unreadable) {
-            (Some(violation), ..) => Some(narrator.explain(self.level, &report, violation)),
-            (None, Some(write), Some((host, key))) if !is_overdue => {
+        let blamed = report.violation.as_ref().map(|violation| narrator.blamed(violation));
+        let doubted = blamed
+            .filter(|op| self.history.may_have_met_unreported_write(&prepared.operations[*op]));
+        let explanation = match (&report.violation, &self.unreadable) {
+            (Some(violation), _) if doubted.is_none() => {
+                Some(narrator.explain(self.level, &report, violation))
+            }
+            (None, Some((host, key))) if self.level == Level::Durable && !is_overdue => {
                 let text = format!(
-                    "acknowledged writes cannot be read after the final fault; {} gave up on {key:?}, and \
-                     {} was acknowledged",
-                    host_name(*host),
-                    narrator.phrase(write)
+                    "the service does not answer reads though all is healed; {} gave up on {key:?}",
+                    host_name(*host)
                 );
                 Some(Explanation { text, hosts: vec![*host], operations: Vec::new() })
             }
@@ -121,6 +127,12 @@ impl HistoryCheck {
         let conclusion = if let Some(Explanation { text, hosts, operations }) = explanation {
             evidence.operations = operations;
             Conclusion::Violated(Finding { hosts, text })
+        } else if let Some(read) = doubted {
+            Conclusion::Undecided(format!(
+                "{} is a violation unless a failed or killed client run left a write unreported; print an \
+                 \"invoke\" line before each request, or write each value only once",
+                narrator.phrase(read)
+            ))
         } else if let Some(write) = unread {
             evidence =
                 evidence.mistake(MistakeKind::NoReadBack, never_read(&narrator, &report, write));
@@ -133,6 +145,10 @@ impl HistoryCheck {
     }
 
     fn counts(&self, report: &Report, prepared: &Prepared) -> Evidence {
+        if self.level == Level::Durable && report.model == Model::Mutex {
+            // A lock leaves nothing to read back.
+            return Evidence::default();
+        }
         let counts = &report.counts;
         let mut evidence =
             Evidence::default().count(counts.writes_acknowledged, "writes acknowledged");
@@ -166,9 +182,16 @@ impl HistoryCheck {
 
 fn never_read(narrator: &Narrator<'_>, report: &Report, write: usize) -> String {
     let counts = &report.counts;
+    let advice = match report.model {
+        Model::Queue => "`drain` the queue, or `dequeue` until it gets null",
+        Model::Kafka => "`poll` every partition to its end",
+        _ => {
+            "print a read of every key that was written (null if it is missing) before it writes to it"
+        }
+    };
     format!(
         "{} of {} acknowledged writes were never read back, first {}; with WAVETANK_PHASE=after a client \
-         must print a read of every key that was written, with null if the key is missing",
+         must {advice}",
         counts.writes_acknowledged.saturating_sub(counts.writes_read_back),
         counts.writes_acknowledged,
         narrator.phrase(write)
@@ -178,24 +201,26 @@ fn never_read(narrator: &Narrator<'_>, report: &Report, write: usize) -> String 
 /// Why a history without a violation is no pass either.
 fn undecided(narrator: &Narrator<'_>, report: &Report) -> Option<String> {
     let prepared = narrator.prepared;
-    if let Some((read, failed_runs)) = prepared.unexcused {
+    if let Some(read) = prepared.unexcused {
         return Some(format!(
-            "{} values were read that no client reported writing, and {failed_runs} failed or killed client \
-             runs cannot account for {}{}; print an \"invoke\" line before each request, and flush stdout",
-            prepared.excused,
+            "no client reported writing the value of {}{}, and failed or killed client runs do not account \
+             for it (unreported values: {}); print an \"invoke\" line before each request, and flush stdout",
             narrator.phrase(read),
-            hint(&prepared.operations[read].output)
+            hint(&prepared.operations[read].output),
+            prepared.excused
         ));
     }
     let checked_something = report.counts.writes_acknowledged + report.counts.reads > 0;
-    (report.ruling == Ruling::Unknown && checked_something).then(|| {
-        format!(
-            "the history of {} operations could not be decided ({}); use more keys, fewer concurrent \
-             clients, or values that are each written once",
-            prepared.operations.len(),
-            report.notes.join("; ")
-        )
-    })
+    // The first note says what was checked for; any others say what was in the way.
+    let why = match report.notes.get(1..) {
+        Some(remarks @ [_, ..]) => remarks.join("; "),
+        _ => "use more keys, fewer concurrent clients, or values that are each written once"
+            .to_string(),
+    };
+    let operations = prepared.operations.len();
+    let is_undecided = report.ruling == Ruling::Unknown && checked_something;
+    is_undecided
+        .then(|| format!("the history of {operations} operations could not be decided: {why}"))
 }
 
 /// Looks a setting's value up among `judge`'s names.
@@ -221,7 +246,7 @@ impl Check for HistoryCheck {
             }
         }
         // An empty history shows whether the model has this consistency.
-        self.model.map_or(Ok(()), |_| self.report(&self.history.prepare()).map(drop))
+        self.model.map_or(Ok(()), |_| self.report(&self.history.prepare(false)).map(drop))
     }
 
     fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
@@ -237,8 +262,18 @@ impl Check for HistoryCheck {
         self.judge(&|host| view.name(host).to_string(), view.overdue())
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
+    fn evidence(&self, view: &View<'_>) -> Evidence {
         let evidence = self.evidence.clone();
+        // The final fault restarts a server that hangs, so the read-back does not show it.
+        let stalled =
+            view.instants().load_ended.and_then(|ended| self.history.stalled_since(ended));
+        if let Some(since) = stalled.filter(|_| !view.faults_had_effect() && !self.is_default) {
+            return evidence.gap(format!(
+                "no operation succeeded from {} to the end of the load, though no fault was injected; did \
+                 the server hang or exit?",
+                seconds(since)
+            ));
+        }
         if matches!(self.level, Level::Configured(_)) && self.history.operations.is_empty() {
             return evidence
                 .gap("`consistent` checks the operations that clients print, and there were none");

@@ -4,15 +4,16 @@
 //! failures by the text before the semicolon.
 
 use judge::Datum;
-use judge::recorded::{Kind, Report, Violation};
+use judge::recorded::{Report, Violation};
 use kernel::Time;
 use kernel::evidence;
 
-use super::prepare::{Prepared, are_registers, is_register_read, written};
+use super::prepare::{
+    Prepared, are_registers, is_register_read, looks_like_null, may_have_written, written,
+};
 use super::{ClientHistory, Level, Operation};
 
-/// Values that clients commonly print for a missing key.
-const NOT_QUITE_NULL: [&str; 6] = ["", "nil", "(nil)", "None", "null", "undefined"];
+const STALE_READ: &str = "stale read";
 
 /// Describes the operations of one history.
 pub(super) struct Narrator<'a> {
@@ -48,6 +49,14 @@ impl Narrator<'_> {
         Some(self.prepared.entries.get(usize::try_from(index).ok()?)?.0)
     }
 
+    /// The operation whose result cannot be explained.
+    pub(super) fn blamed(&self, violation: &Violation) -> usize {
+        let failing =
+            violation.around.iter().find(|bar| bar.failing).map(|bar| bar.id.parse().ok());
+        let index = failing.flatten().or(violation.op.as_i64());
+        index.and_then(|index| self.operation_at(index)).unwrap_or_default()
+    }
+
     fn host(&self, index: usize) -> usize {
         self.history.runs[self.prepared.operations[index].run].host
     }
@@ -59,9 +68,7 @@ impl Narrator<'_> {
         violation: &Violation,
     ) -> Explanation {
         let named = |id: &str| self.operation_at(id.parse().ok()?);
-        let failing =
-            violation.around.iter().find(|bar| bar.failing).and_then(|bar| named(&bar.id));
-        let blamed = failing.or_else(|| named(&violation.op.to_string())).unwrap_or_default();
+        let blamed = self.blamed(violation);
         let counts = &report.counts;
         let headline = |otherwise: &str| match level {
             Level::Durable if counts.writes_lost > 0 => format!(
@@ -71,12 +78,8 @@ impl Narrator<'_> {
             _ => otherwise.to_string(),
         };
         if let Some((kind, details, related)) = self.bad_read(blamed) {
-            return self.explanation(
-                format!("{}; {details}", headline(kind)),
-                blamed,
-                &related,
-                false,
-            );
+            let kind = if kind == STALE_READ { headline(kind) } else { kind.to_string() };
+            return self.explanation(format!("{kind}; {details}"), blamed, &related, false);
         }
         let anomalies = match violation.anomalies.as_slice() {
             [] => String::new(),
@@ -84,21 +87,26 @@ impl Narrator<'_> {
         };
         let kind =
             format!("the {} history is not {}{anomalies}", report.model.word(), level.word());
-        let lines: Vec<&str> = violation.lines.iter().map(|line| line.trim()).collect();
+        let name_operation = |line: &String| {
+            let rename = |line: String, name: &&str| {
+                line.replace(&format!("{name} by "), &format!("{name} in operation "))
+            };
+            violation.anomalies.iter().fold(line.trim().to_string(), rename)
+        };
+        let lines: Vec<String> = violation.lines.iter().map(name_operation).collect();
         let text = format!("{}; {}: {}", headline(&kind), self.phrase(blamed), lines.join("; "));
         let around: Vec<usize> = violation.around.iter().filter_map(|bar| named(&bar.id)).collect();
         // The judge's own lines refer to operations by their `:index`.
         self.explanation(text, blamed, &around, !violation.anomalies.is_empty())
     }
 
-    /// If one read of a register shows the violation by itself: its kind, the details, and the writes involved.
+    /// If one read of a register shows the violation by itself: its kind, details, and the writes involved.
     fn bad_read(&self, blamed: usize) -> Option<(&'static str, String, Vec<usize>)> {
         let operations = &self.prepared.operations;
         let read = &operations[blamed];
         if !is_register_read(&read.request) || !are_registers(operations) {
             return None;
         }
-        let took_effect = |op: &Operation| op.kind != Kind::Fail && op.output != Datum::Bool(false);
         let writes = || {
             let on_key = |op: &Operation| op.request.key == read.request.key;
             operations
@@ -108,27 +116,35 @@ impl Narrator<'_> {
         };
         let wrote_it = |op: &Operation| written(&op.request) == Some(&read.output);
         let earlier = |op: &Operation| Some(op.invoked) < read.completed;
-        let sources: Vec<_> =
-            writes().filter(|(_, op)| wrote_it(op) && earlier(op) && took_effect(op)).collect();
+        let sources: Vec<_> = writes()
+            .filter(|(_, op)| wrote_it(op) && earlier(op) && may_have_written(op))
+            .collect();
         let newer =
-            writes().filter(|(_, op)| took_effect(op) && !wrote_it(op) && op.precedes(read));
+            writes().filter(|(_, op)| may_have_written(op) && !wrote_it(op) && op.precedes(read));
         let newer = newer.max_by_key(|(_, op)| op.completed);
         let read_phrase = self.phrase(blamed);
         if sources.is_empty() && read.output != Datum::Absent {
-            let failed = writes().find(|(_, op)| wrote_it(op) && !took_effect(op));
+            let failed = writes().find(|(_, op)| wrote_it(op) && !may_have_written(op));
             let related = newer.iter().chain(&failed).map(|(index, _)| *index).collect();
-            return Some(match failed {
-                Some((write, _)) => {
-                    let details =
-                        format!("{read_phrase} returned the value of {}", self.phrase(write));
-                    ("a failed write took effect", details, related)
+            if let Some((write, _)) = failed {
+                let details = format!(
+                    "{read_phrase} returned the value of {} (after a timeout a client must print \"info\", \
+                     not \"fail\")",
+                    self.phrase(write)
+                );
+                return Some(("a failed write took effect", details, related));
+            }
+            let why = match writes().find(|(_, op)| wrote_it(op)) {
+                Some(_) => {
+                    "before any client invoked a write of it (print \"invoke\" before the request)"
                 }
-                None => {
-                    let details =
-                        format!("{read_phrase}, which no client wrote{}", hint(&read.output));
-                    ("a read returned an unwritten value", details, related)
+                None if newer.is_none() => {
+                    "which no client wrote (keys that clients write must start empty)"
                 }
-            });
+                None => "which no client wrote",
+            };
+            let details = format!("{read_phrase}, {why}{}", hint(&read.output));
+            return Some(("a read returned an unwritten value", details, related));
         }
         let (write, newer) = newer?;
         if !sources.iter().all(|(_, source)| source.precedes(newer)) {
@@ -136,7 +152,7 @@ impl Narrator<'_> {
         }
         let details = format!("{} was acknowledged before {read_phrase}", self.phrase(write));
         let related = [write].into_iter().chain(sources.last().map(|(index, _)| *index)).collect();
-        Some(("stale read", details, related))
+        Some((STALE_READ, details, related))
     }
 
     /// The sentence with the operations behind it. `numbered` puts each one's `:index` before it.
@@ -181,10 +197,5 @@ impl Narrator<'_> {
 
 /// Advice for a value that probably stands for a missing key.
 pub(super) fn hint(value: &Datum) -> &'static str {
-    match value {
-        Datum::Text(text) if NOT_QUITE_NULL.contains(&text.as_str()) => {
-            " (if the key is missing, the client must print null)"
-        }
-        _ => "",
-    }
+    if looks_like_null(value) { " (if the key is missing, the client must print null)" } else { "" }
 }

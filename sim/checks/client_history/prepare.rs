@@ -22,8 +22,8 @@ pub(super) struct Prepared {
     pub entries: Vec<(usize, Entry)>,
     /// How many of the last operations are excuses.
     pub excused: usize,
-    /// The first read whose unreported value exceeds the failed runs before it, and how many those are.
-    pub unexcused: Option<(usize, usize)>,
+    /// The first read of an unreported value that the failed runs before it do not account for.
+    pub unexcused: Option<usize>,
 }
 
 /// The value that a write, a compare-and-set or a delete leaves in its key.
@@ -36,6 +36,31 @@ pub(super) fn written(request: &Request) -> Option<&Datum> {
     }
 }
 
+/// The value that an operation found in its key: a read's result, or what a successful cas expected.
+pub(super) fn observed(operation: &Operation) -> Option<&Datum> {
+    match (&operation.request.input, operation.kind) {
+        (_, Kind::Ok) if is_register_read(&operation.request) => Some(&operation.output),
+        (Datum::List(pair), Kind::Ok)
+            if operation.request.f == "cas" && may_have_written(operation) =>
+        {
+            pair.first()
+        }
+        _ => None,
+    }
+}
+
+/// Whether it is a write, a delete or a cas that may have changed its key.
+pub(super) fn may_have_written(operation: &Operation) -> bool {
+    let has_failed = operation.kind == Kind::Fail || operation.output == Datum::Bool(false);
+    written(&operation.request).is_some() && !has_failed
+}
+
+/// Whether a value is what clients commonly print, by mistake, for a missing key.
+pub(super) fn looks_like_null(value: &Datum) -> bool {
+    let spellings = ["", "nil", "(nil)", "None", "null", "undefined"];
+    matches!(value, Datum::Text(text) if spellings.contains(&text.as_str()))
+}
+
 pub(super) fn is_register_read(request: &Request) -> bool {
     matches!(request.f.as_str(), "read" | "get")
 }
@@ -46,7 +71,9 @@ pub(super) fn are_registers(operations: &[Operation]) -> bool {
 }
 
 impl ClientHistory {
-    pub(super) fn prepare(&self) -> Prepared {
+    /// `for_durability` also leaves out final reads that follow a final write, which say nothing of what
+    /// survived the final fault.
+    pub(super) fn prepare(&self, for_durability: bool) -> Prepared {
         let operations = self.operations.clone();
         let mut prepared =
             Prepared { operations, entries: Vec::new(), excused: 0, unexcused: None };
@@ -56,6 +83,9 @@ impl ClientHistory {
             prepared
                 .operations
                 .retain(|op| op.request.key.is_none() || keys.contains(&op.request.key));
+            if for_durability {
+                self.drop_reads_of_rewritten_keys(&mut prepared.operations);
+            }
             if self.operations.iter().any(|op| op.is_backdated) {
                 self.excuse_unreported_values(&mut prepared);
             }
@@ -64,23 +94,70 @@ impl ClientHistory {
         prepared
     }
 
+    fn drop_reads_of_rewritten_keys(&self, operations: &mut Vec<Operation>) {
+        let mut rewritten: BTreeMap<&Option<Datum>, Instant> = BTreeMap::new();
+        for write in
+            self.operations.iter().filter(|op| self.runs[op.run].is_final && may_have_written(op))
+        {
+            let at = write.completed.filter(|_| write.is_backdated).unwrap_or(write.invoked);
+            rewritten.entry(&write.request.key).or_insert(at);
+        }
+        operations.retain(|op| {
+            let is_late = rewritten.get(&op.request.key).is_some_and(|at| Some(*at) < op.completed);
+            !(is_late && is_register_read(&op.request))
+        });
+    }
+
+    /// The runs during the load that failed or were killed, with their starts.
+    fn failed_runs(&self) -> Vec<(usize, Instant)> {
+        let failed = self
+            .runs
+            .iter()
+            .enumerate()
+            .filter(|(_, run)| !run.is_final && run.exit_code != Some(0));
+        failed.map(|(index, run)| (index, run.started)).collect()
+    }
+
+    /// Whether a write that a failed run never reported could explain this operation's result, although no
+    /// value shows it: the key's values repeat, the key may have been deleted, or a cas did not swap.
+    pub(super) fn may_have_met_unreported_write(&self, operation: &Operation) -> bool {
+        let is_earlier =
+            |(run, at): &(usize, Instant)| *run != operation.run && Some(*at) < operation.completed;
+        if !operation.is_backdated || !self.failed_runs().iter().any(is_earlier) {
+            return false;
+        }
+        let writes =
+            self.operations.iter().filter_map(|op| Some((&op.request.key, written(&op.request)?)));
+        match observed(operation) {
+            None => operation.request.f == "cas",
+            Some(Datum::Absent) => writes.into_iter().any(|(_, value)| *value == Datum::Absent),
+            Some(found) => {
+                let values: Vec<_> = writes
+                    .filter(|(key, _)| **key == operation.request.key)
+                    .map(|(_, v)| v)
+                    .collect();
+                values.contains(&found)
+                    && values.iter().collect::<BTreeSet<_>>().len() < values.len()
+            }
+        }
+    }
+
     fn excuse_unreported_values(&self, prepared: &mut Prepared) {
-        let failed_runs = self.runs.iter().enumerate().filter(|(_, run)| run.exit_code != Some(0));
-        let failed_runs: Vec<_> = failed_runs.map(|(index, run)| (index, run.started)).collect();
+        let failed_runs = self.failed_runs();
         let mut excuses = Vec::new();
-        for read in unreported_reads(&prepared.operations) {
+        for (read, value) in unreported_values(&prepared.operations) {
             let operation = &prepared.operations[read];
             let available = failed_runs.partition_point(|(_, at)| Some(*at) < operation.completed);
             if available == 0 {
                 continue;
             }
-            if excuses.len() >= available {
-                prepared.unexcused.get_or_insert((read, available));
+            if excuses.len() >= available || looks_like_null(value) {
+                prepared.unexcused.get_or_insert(read);
             }
             // Which run wrote which value is unknown, so every excuse starts with the earliest.
             let (run, invoked) = failed_runs[0];
             let key = operation.request.key.clone();
-            let mut request = Request::new("write", key, operation.output.clone());
+            let mut request = Request::new("write", key, value.clone());
             request.process = format!("excuse {}", excuses.len());
             excuses.push(Operation {
                 run,
@@ -134,20 +211,19 @@ impl ClientHistory {
     }
 }
 
-/// The first read of each value that no client reported writing to that key, in order of completion.
-fn unreported_reads(operations: &[Operation]) -> Vec<usize> {
-    let reported =
-        operations.iter().filter_map(|op| Some((&op.request.key, written(&op.request)?)));
-    let mut known: BTreeSet<_> = reported.collect();
-    let is_read = |op: &Operation| op.kind == Kind::Ok && is_register_read(&op.request);
-    let mut reads: Vec<usize> =
-        (0..operations.len()).filter(|i| is_read(&operations[*i])).collect();
-    reads.sort_by_key(|read| operations[*read].completed);
-    reads.retain(|read| {
-        let read = &operations[*read];
-        read.output != Datum::Absent && known.insert((&read.request.key, &read.output))
+/// Each value that was observed in a key and that no client reported writing there, with the operation that
+/// observed it first, in order of completion.
+fn unreported_values(operations: &[Operation]) -> Vec<(usize, &Datum)> {
+    let writes = operations.iter().filter(|op| may_have_written(op));
+    let mut known: BTreeSet<_> =
+        writes.filter_map(|op| Some((&op.request.key, written(&op.request)?))).collect();
+    let mut found: Vec<_> =
+        operations.iter().enumerate().filter_map(|(i, op)| Some((i, observed(op)?))).collect();
+    found.sort_by_key(|(read, _)| operations[*read].completed);
+    found.retain(|(read, value)| {
+        **value != Datum::Absent && known.insert((&operations[*read].request.key, value))
     });
-    reads
+    found
 }
 
 /// The Jepsen process of each operation. A process has one operation at a time and none after an `info`,

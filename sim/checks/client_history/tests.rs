@@ -1,4 +1,6 @@
-//! Histories built event by event, and what each level of the check concludes from them.
+//! Histories built event by event, and what each level of the check concludes from them. Host numbers
+//! are those of the clients, `c1` and up. The same rules are tested end to end, with client programs, in
+//! `sim/tests/clients.rs`.
 
 use std::sync::Arc;
 
@@ -141,7 +143,46 @@ fn each_failed_run_excuses_one_unreported_value() {
     };
     assert!(verdict(0, &[7]).0.starts_with("a read returned an unwritten value"));
     assert_eq!(verdict(1, &[7]), ("holds".to_string(), 3));
-    assert!(verdict(1, &[7, 8]).0.starts_with("unknown: 2 values were read"));
+    assert!(verdict(1, &[7, 8]).0.starts_with("unknown: no client reported writing"));
+}
+
+#[test]
+fn failed_attempts_at_reading_back_excuse_nothing() {
+    let mut script = Script::default();
+    script.start(1).wrote(1, 1).exit(1, 0);
+    script.event(1, HistoryEvent::RunStarted { is_final: true }).exit(1, 1).reads_back(Some(7));
+    assert!(script.verdict(Level::Durable).starts_with("a read returned an unwritten value"));
+}
+
+#[test]
+fn an_empty_string_for_a_missing_key_is_never_excused() {
+    let mut script = Script::default();
+    script.start(1).wrote(1, 1).exit(1, 1).event(1, HistoryEvent::RunStarted { is_final: true });
+    let request = request("read", Datum::Absent);
+    script.event(
+        1,
+        HistoryEvent::Reported { request, kind: Kind::Ok, output: Datum::Text(String::new()) },
+    );
+    let verdict = script.verdict(Level::Durable);
+    assert!(verdict.starts_with("unknown") && verdict.contains("must print null"), "{verdict}");
+}
+
+#[test]
+fn a_killed_run_may_have_written_a_value_again() {
+    for (exit_code, expected) in [(0, "acknowledged writes lost"), (1, "unknown")] {
+        let mut script = Script::default();
+        script.start(1).wrote(1, 0).wrote(1, 1).wrote(1, 0).exit(1, exit_code).reads_back(Some(1));
+        assert!(script.verdict(Level::Durable).starts_with(expected), "{exit_code}");
+    }
+}
+
+#[test]
+fn a_cas_may_be_the_first_to_see_an_unreported_value() {
+    let mut script = Script::default();
+    script.start(1).wrote(1, 1).exit(1, 1).start(1);
+    let request = request("cas", Datum::List(vec![Datum::Int(2), Datum::Int(3)]));
+    script.event(1, HistoryEvent::Reported { request, kind: Kind::Ok, output: Datum::Bool(true) });
+    assert_eq!(script.verdict(Level::Linearizable), "holds");
 }
 
 #[test]
@@ -179,6 +220,15 @@ fn a_write_that_is_never_read_back_is_a_mistake() {
     assert_eq!(mistake.kind, MistakeKind::NoReadBack);
     assert!(mistake.text.contains("first c1's write \"k\" = 1"), "{}", mistake.text);
     assert_eq!(script.reads_back(Some(1)).check(Level::Durable).1.evidence.mistake, None);
+}
+
+#[test]
+fn a_key_that_is_rewritten_before_it_is_read_back_proves_nothing() {
+    let mut script = Script::default();
+    script.start(1).wrote(1, 1).exit(1, 0).event(1, HistoryEvent::RunStarted { is_final: true });
+    script.wrote(1, 2).saw(1, Some(2));
+    let mistake = script.check(Level::Durable).1.evidence.mistake;
+    assert_eq!(mistake.map(|mistake| mistake.kind), Some(MistakeKind::NoReadBack));
 }
 
 #[test]

@@ -93,8 +93,9 @@ impl Ledger {
                 let ledger = Ledger { path, file, len: bytes.len() as u64, _lock: lock };
                 return Ok(Opened { ledger, kept, damaged, other: Some(known) });
             } else {
-                "holds results of another build of this program, which are not mixed with new ones; \
-                 `merge` sums them up as they are; to sweep anew, name another --out, or remove it"
+                "holds results of another build of this program, or of the programs under test, which are \
+                 not mixed with new ones; `merge` sums them up as they are; to sweep anew, name another \
+                 --out, or remove it"
             };
             return Err(Failure::data(format!("{}: {why}", dir.display())));
         }

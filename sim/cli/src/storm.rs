@@ -140,6 +140,9 @@ fn file(text: &str) -> Result<String, String> {
 pub fn storm(session: &Session, args: &Args) -> Result<i32, Failure> {
     programs::find(&quoted(&args.command[0])).map_err(Failure::data)?;
     args.placeholder_notes().iter().for_each(|note| err(note));
+    if args.others.is_some() && args.hosts == 1 {
+        err("note: --others has no effect on one host; add --hosts\n");
+    }
     let asked = save(session, args)?;
     let sweep = Sweep {
         scenario: asked.clone(),

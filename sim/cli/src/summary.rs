@@ -138,6 +138,7 @@ impl Summary<'_> {
         notes
             .chain(unreached)
             .chain(harmless)
+            .chain(self.tally.mistake.iter().map(|text| quoting("mistake in the test", text)))
             .chain(ended)
             .chain(kept)
             .chain([self.verdict(paint)])
@@ -281,7 +282,10 @@ impl Summary<'_> {
         let (failed, seeds) = (grouped(t.failed), grouped(t.seeds));
         match t.upper_bound() {
             Some(bound) => {
-                text.push_str(&format!("  0 of {seeds} failed: rate below {bound:.1e} (95 %)\n"))
+                // Two significant digits.
+                let decimals = (-(bound * 100.0).log10().floor() + 1.0).max(0.0) as usize;
+                let rate = format!("failure rate below {:.decimals$}%", bound * 100.0);
+                text.push_str(&format!("  0 of {seeds} failed: {rate} (95% confidence)\n"));
             }
             None => text.push_str(&format!("  {failed} of {seeds} failed\n")),
         }
@@ -297,7 +301,7 @@ impl Summary<'_> {
             let named: Vec<String> = seeds.first.iter().map(u64::to_string).collect();
             let more = if seeds.seeds as usize > named.len() { ", ..." } else { "" };
             let text = format!(
-                "{} {} of {}, {share:.1} %; at most {} may be; seeds {}{more}",
+                "{}: {} of {} seeds ({share:.1}%, limit {}): {}{more}",
                 verdict.word(),
                 grouped(seeds.seeds),
                 grouped(t.seeds),
@@ -310,6 +314,11 @@ impl Summary<'_> {
         };
         told(Verdict::Unknown, &t.unknown, t.tolerance.unknown_max, t.undecided_too_often())
             + &told(Verdict::Vacuous, &t.starved, t.tolerance.vacuous_max, t.starved_too_often())
+            + if t.starved.seeds > 0 && t.passed() + t.failed == 0 {
+                "  no seed tested anything\n"
+            } else {
+                ""
+            }
     }
 
     /// What the seeds that passed have checked.

@@ -267,6 +267,11 @@ impl Order<'_> {
         if !kept.is_empty() {
             let path = opened.ledger.path.display();
             err(&format!("{path}: {} of {total} seeds are there already\n", kept.len()));
+            if has_programs(&self.scenario) {
+                err(
+                    "  if a library or a module of the programs has changed since, delete that directory\n",
+                );
+            }
         }
         // Plans that this build replays say nothing of another one's results.
         let replayed = match other {

@@ -335,6 +335,8 @@ impl Tally {
         codes.extend(
             (self.undecided_too_often() || self.starved_too_often()).then_some(exit::VACUOUS),
         );
+        // Not even `--new-only` excuses a test that does not work.
+        codes.extend(self.mistake.is_some().then_some(exit::VACUOUS));
         if self.too_few(scenario) {
             codes.push(exit::LIMIT);
         }

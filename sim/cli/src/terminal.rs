@@ -62,8 +62,8 @@ pub fn err_raw(text: &str) {
 const COLOURS: [&str; 6] = ["\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[32m", "\x1b[33m", "\x1b[1;31m"];
 
 /// Text that neither a terminal nor a CI runner acts on. Control characters become `\u001b`, except for
-/// newlines, tabs and our own colours. So does the first character of a workflow command: `::` at the start of
-/// a line, or `##[` and `##vso[` anywhere. Inside a JSON string these escapes mean the same text.
+/// newlines, tabs and our own colours. So does the first character of a workflow command: `::` at the start
+/// of a line, or `##[` and `##vso[` anywhere. Inside a JSON string these escapes mean the same text.
 fn inert(text: &str, paint: Paint) -> Cow<'_, str> {
     let mut escaped = String::new();
     let mut copied = 0;

@@ -15,12 +15,12 @@ pub enum ProgramEvent {
     Unserved { why: String },
     /// A client's command has ended, and not with 0.
     Ended { code: i32 },
-    /// A client's command printed something that looks like an operation and is none; each reason is said
-    /// once.
+    /// A client's command printed something that looks like an operation and is none; once per run of
+    /// the command.
     Untold { why: String },
     /// It waits for connections.
     Listens { address: String, only_here: bool },
-    /// A client has read something that nobody wrote.
+    /// A client has read something that no client wrote. The built-in workloads leave this to the checks.
     Damaged { key: String, value: String },
     /// The host can't go on with a program, and why.
     Stuck { why: String },
@@ -71,7 +71,7 @@ impl Event for ProgramEvent {
             }
             ProgramEvent::Unserved { why } => format!("is not served: {why}"),
             ProgramEvent::Ended { code } => format!("the command ends with {code}"),
-            ProgramEvent::Untold { why } => format!("tells of no operation: {why}"),
+            ProgramEvent::Untold { why } => format!("prints an unusable operation: {why}"),
             ProgramEvent::Listens { address, only_here: false } => format!("listens at {address}"),
             ProgramEvent::Listens { address, only_here: true } => {
                 format!("listens at {address}, where no other host finds it")

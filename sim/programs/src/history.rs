@@ -191,13 +191,10 @@ impl Event for HistoryEvent {
 
     fn weight(&self) -> Weight {
         match self {
-            HistoryEvent::RunStarted { .. } | HistoryEvent::RunExited { .. } => Weight::Fine,
-            HistoryEvent::Rejected { .. } => Weight::Story,
+            HistoryEvent::RunStarted { .. }
+            | HistoryEvent::RunExited { .. }
+            | HistoryEvent::Rejected { .. } => Weight::Fine,
             _ => Weight::Detail,
         }
-    }
-
-    fn warns(&self) -> bool {
-        matches!(self, HistoryEvent::Rejected { .. })
     }
 }

@@ -157,6 +157,11 @@ impl View<'_> {
         self.world.hosts[host].heap.allocated()
     }
 
+    /// Whether any fault of the plan has had an effect so far.
+    pub fn faults_had_effect(&self) -> bool {
+        self.world.effects.iter().any(|count| *count > 0)
+    }
+
     /// Whether the run has an observer, such as a report that is being recorded.
     pub fn observed(&self) -> bool {
         self.world.observed.is_some()

@@ -96,7 +96,8 @@ fn queues_and_partitions() {
     check("enqueue 1; enqueue 2; dequeue nil -> 2; !drain nil -> [1]", "valid 2/2/0");
     check("enqueue 1; enqueue 2; !dequeue nil -> 2; !dequeue nil", "violated lost 2/1/1");
     check("enqueue 1; enqueue 2; !dequeue nil -> 1", "unknown 2/1/0");
-    check("enqueue 1; ?dequeue nil; !drain nil -> []", "valid 1/1/0");
+    check("enqueue 1; ?dequeue nil; !drain nil -> []", "valid 1/0/0");
+    check("enqueue 1; enqueue 2; ?drain nil; !drain nil -> []", "unknown 2/0/0");
     check("enqueue 1; !drain nil -> [1 7]", "violated unexpected 1/1/0");
     let sends =
         "send [[:send :k 5]] -> [[:send :k [0 5]]]; send [[:send :k 6]] -> [[:send :k [1 6]]]";

@@ -22,6 +22,8 @@ struct QueueLog<'a> {
     emptied: Vec<usize>,
     /// How many messages indeterminate dequeues and drains may have taken.
     indeterminate: usize,
+    /// How many of those are single dequeues before the final reads, which any fault may interrupt.
+    interrupted: usize,
 }
 
 impl<'a> Audit<'a> {
@@ -31,7 +33,10 @@ impl<'a> Audit<'a> {
             match (view.f(), view.output) {
                 ("enqueue" | "dequeue" | "drain", _) if view.status == Status::Fail => {}
                 ("enqueue", _) => log.enqueues.push(i),
-                ("dequeue", None) => log.indeterminate = log.indeterminate.saturating_add(1),
+                ("dequeue", None) => {
+                    log.indeterminate = log.indeterminate.saturating_add(1);
+                    log.interrupted += usize::from(!view.op.last);
+                }
                 ("drain", None) => log.indeterminate = usize::MAX,
                 ("dequeue", Some(Datum::Absent)) => log.emptied.extend(view.op.last.then_some(i)),
                 ("dequeue", Some(value)) => log.deliveries.push((i, value)),
@@ -47,7 +52,8 @@ impl<'a> Audit<'a> {
     }
 
     pub(super) fn queue(&mut self) -> Result<(), String> {
-        let QueueLog { mut enqueues, deliveries, emptied, indeterminate } = self.queue_log()?;
+        let QueueLog { mut enqueues, deliveries, emptied, indeterminate, interrupted } =
+            self.queue_log()?;
         let mut first_call = BTreeMap::new();
         for enqueue in enqueues.iter().map(|i| &self.views[*i]) {
             first_call.entry(enqueue.input).or_insert(enqueue.op.call);
@@ -77,8 +83,16 @@ impl<'a> Audit<'a> {
             blamed = blamed.max(read);
         }
         let (excused, lost) = missing.split_at(indeterminate.min(missing.len()));
-        for _ in excused {
+        for enqueue in excused {
+            self.outcome.fates.remove(&self.views[*enqueue].n);
             self.outcome.remark("undelivered values that an indeterminate dequeue may have taken");
+        }
+        if excused.len() > interrupted {
+            // One failed attempt at reading back would otherwise excuse the loss of the whole queue.
+            self.outcome.unknown = true;
+            self.outcome.remark(
+                "queues with an indeterminate drain or final dequeue (`fail` if it was never sent)",
+            );
         }
         if let Some(read) = blamed.filter(|_| !lost.is_empty()) {
             let text = "the final read found the queue empty".to_string();
