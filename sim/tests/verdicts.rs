@@ -180,7 +180,7 @@ fn a_grid_is_not_held_to_the_length_of_its_load() {
         ("kv_write\"\nclients = 2\nvalue = \"1KB\"", "data_streamer\"\npage = 100"),
         ("count = 100000\nthink = \"5ms..15ms\"\nwithin = \"1s\"", "rows = 1_000_000"),
     ];
-    let run = run(&scenario("unloaded", &sets, ""));
+    let run = json(&format!("run {}", scenario("unloaded", &sets, "").display())).remove(0);
     // Its rows were not read back, so it is no pass either.
     assert_eq!(
         (&run["verdict"], &run["violations"]),
