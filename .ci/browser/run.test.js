@@ -122,3 +122,17 @@ looks(report("program", 0, "run", scenario, "--set", "duration=2s", "min_acks=1"
   await page.keyboard.type("/onerror\n");
   for (const place of ["header", "#list", "#details"]) assert.ok((await page.textContent(place)).includes(MARKUP), place);
 });
+
+const stale = scratch("stale.toml");
+fs.writeFileSync(scratch("stale.sh"), [1, 2].map((n) => `echo '{"f": "write", "key": "k", "in": ${n}}'; sleep 0.1\n`).join("")
+  + `echo '{"f": "read", "key": "k", "out": 1}'\n`);
+fs.writeFileSync(stale, `title = "A stale read"\nprofile = "ssd_lan"\n[cluster]\nhosts = 1\nprogram = "sleep 1000"\n`
+  + `[[workload]]\nkind = "program"\nrun = "sh {here}/stale.sh"\ncount = 1\n`);
+
+visit("a program's page opens on the operations of its violation, without Raft's roles", report("stale", 1, "run", stale), async (page) => {
+  assert.equal(await chosen(page), `c1 completes read "k" -> 1`);
+  assert.deepEqual(await page.evaluate(() => window.sheet.run.suspects.map((op) => op.end)), ["involved", "involved", "impossible"]);
+  assert.ok((await stretch(page)).length < 0.5);
+  const legend = await page.textContent(".legend");
+  assert.ok(legend.includes("shows the violation") && !legend.includes("leader"), legend);
+});

@@ -35,9 +35,7 @@ function read([kind, at, host, thread, cause, ...rest]) {
 const things = Object.values(reels).flatMap((reel) => reel.rows.map(read));
 
 /** Programs report no role: a host of theirs is only up or down. */
-const roles = things.filter((thing) => thing.kind === "role");
-const hasRoles = roles.some((role) => !/^(follower$|down)/.test(role.text));
-if (!hasRoles) roles.forEach((role) => (role.text = role.text.replace("follower", "up")));
+const hasRoles = things.some((thing) => thing.kind === "role" && !/^(up$|down)/.test(thing.text));
 
 /** A line of the story is an event of the film, or takes the place of one that was left out. */
 const story = outline.story.map((line) => {
