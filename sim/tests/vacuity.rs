@@ -175,18 +175,13 @@ fn every_operation_is_in_exactly_one_count() {
 }
 
 #[test]
-fn a_seed_list_for_other_scenarios_is_refused() {
+fn a_seed_list_that_names_no_scenario_is_refused() {
     let path = scenario("tiny", &[STORE]);
     let list = path.replace("tiny.toml", "seeds");
     let sweep = ["sweep", &path, "--seeds-from", &list, "--shard", "1/2"];
-    for (text, why) in [
-        ("3 tniy\n", ":1: no scenario `tniy`; did you mean `tiny`"),
-        ("3 swarm\n", "nothing was run"),
-    ] {
-        fs::write(&list, text).expect("a scratch file");
-        refused(&sweep, 65, why);
-    }
-    for text in ["", "3 tiny\n4 swarm\n"] {
+    fs::write(&list, "3 tniy\n").expect("a scratch file");
+    refused(&sweep, 65, ":1: no scenario `tniy`; did you mean `tiny`");
+    for text in ["", "3 swarm\n", "3 tiny\n4 swarm\n"] {
         fs::write(&list, text).expect("a scratch file");
         refused(&sweep, 0, "no seed to run");
     }

@@ -114,8 +114,9 @@ impl Seeds {
 }
 
 /// Compares the scenario names in a seed list with the scenarios that are `swept` and those that are
-/// `known`. It is an error if the list has seeds and none is for a swept scenario. Otherwise the result is a
-/// warning about the first name that does not exist, if any. Both begin with a line number.
+/// `known`. It is an error if the list names a scenario that does not exist and has no seed for a swept one.
+/// Otherwise the result may be a warning about lines that are skipped: one list often serves a job for each
+/// scenario. Both begin with a line number.
 pub fn check_names(
     text: &str,
     swept: &[String],
@@ -136,15 +137,13 @@ pub fn check_names(
         let names = swept.iter().chain(known).map(String::as_str);
         format!("{number}: {}", unknown("scenario", name, names))
     });
-    match others.first() {
-        Some((number, name)) if !any_swept => Err(misspelt.unwrap_or_else(|| {
-            format!(
-                "{number}: this seed is for `{name}`, and no line is for `{}`, so nothing was run; to run \
-                 the listed seeds, use `sweep all`",
-                swept.join("`, `")
-            )
-        })),
-        _ => Ok(misspelt),
+    match (misspelt, others.first()) {
+        (Some(misspelt), _) if !any_swept => Err(misspelt),
+        (None, Some((number, name))) if !any_swept => Ok(Some(format!(
+            "{number}: this seed is for `{name}`, and no line is for `{}`; `sweep all` runs all listed seeds",
+            swept.join("`, `")
+        ))),
+        (misspelt, _) => Ok(misspelt),
     }
 }
 
@@ -188,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_for_other_scenarios_only_is_refused() {
+    fn a_list_that_names_no_scenario_is_refused() {
         let check = |text| check_names(text, &["tiny".into()], &["swarm".into()]);
         assert_eq!(check("# none failed\n"), Ok(None));
         assert_eq!(check("3 swarm\n4 tiny\n"), Ok(None));
@@ -196,7 +195,7 @@ mod tests {
         let misspelt = "2: no scenario `tniy`; did you mean `tiny`?".to_string();
         assert_eq!(check("3 swarm\n5 tniy\n"), Err(misspelt.clone()));
         assert_eq!(check("3 tiny\n5 tniy\n"), Ok(Some(misspelt)));
-        assert!(check("\n3 swarm\n").unwrap_err().starts_with("2: this seed is for `swarm`"));
+        assert!(check("\n3 swarm\n").unwrap().unwrap().starts_with("2: this seed is for `swarm`"));
     }
 
     #[test]
