@@ -366,6 +366,13 @@ fn a_wrong_setup_is_named_and_stops_the_storm() {
 }
 
 #[test]
+fn a_workers_memory_limit_is_not_the_programs() {
+    let lab = Lab::new("memory");
+    lab.file("client.sh", "#!/bin/sh\ndd if=/dev/null bs=1G\n").scenario(IDLE, "");
+    lab.run("sweep test.toml --seeds 0..1 --memory 512MiB").expect(0, &["1 command exited with 0"]);
+}
+
+#[test]
 fn a_storm_is_a_sweep() {
     let lab = Lab::new("sweep");
     lab.client(&[WRITE], &[r#"{"f": "read", "key": "a"}"#]);

@@ -192,13 +192,15 @@ pub fn requests<R: Send + 'static>(parse: fn(&str) -> Option<R>) -> Result<Recei
     thread.spawn(listen).map(|_| requests).map_err(failure)
 }
 
-/// Memory beyond this is refused, which ends the process; and its end leaves no core file.
+/// Memory beyond this is refused, which ends the process; and its end leaves no core file. Only the soft
+/// limits are lowered, so that the programs under test can be given the original ones.
 pub fn limit(memory: Size) -> Result<(), Failure> {
     let set = |resource, most: u64| {
-        // Whoever started the sweep may have been given less.
-        let most = Some(getrlimit(resource).maximum.map_or(most, |given| given.min(most)));
+        // The sweep may have been started with less.
+        let maximum = getrlimit(resource).maximum;
+        let current = Some(maximum.map_or(most, |given| given.min(most)));
         let failure = |e| Failure { code: exit::IO, text: format!("limit of a worker: {e}") };
-        setrlimit(resource, Rlimit { current: most, maximum: most }).map_err(failure)
+        setrlimit(resource, Rlimit { current, maximum }).map_err(failure)
     };
     set(Resource::Core, 0)?;
     set(Resource::Data, memory.0.saturating_add(UNTOUCHED))

@@ -114,6 +114,11 @@ fn become_program(
         }
         libc::setrlimit(libc::RLIMIT_STACK, &limit(STACK, libc::RLIM_INFINITY));
         libc::setrlimit(libc::RLIMIT_CORE, &limit(0, 0));
+        // A sweep's worker limits its own memory; a program must run there as it does under `run`.
+        let mut data = limit(0, 0);
+        if libc::getrlimit(libc::RLIMIT_DATA, &mut data) == 0 {
+            libc::setrlimit(libc::RLIMIT_DATA, &limit(data.rlim_max, data.rlim_max));
+        }
         if libc::personality(libc::ADDR_NO_RANDOMIZE as _) == -1 {
             libc::_exit(RANDOMISED);
         }
