@@ -187,3 +187,15 @@ fn a_grid_is_not_held_to_the_length_of_its_load() {
         (&"vacuous".into(), &Value::Array(Vec::new()))
     );
 }
+
+#[test]
+fn a_cure_may_avoid_the_only_fault_of_its_sweep() {
+    let fault = "[[fault]]\nkind = \"crash\"\nwhen = \"1h\"\nlasts = \"1s\"\n";
+    let shows = "[shows]\nsymptoms = [\"leader_changes >= 1\"]\ncure = \"fixed.toml\"\n";
+    for (name, exit) in [("fixed.toml", 0), ("other.toml", 5)] {
+        let failing = scenario("failing", &[("4s", "1s")], &format!("{fault}{shows}"));
+        let variant = failing.with_file_name(name);
+        fs::write(&variant, "title = \"A variant\"\nlike = \"failing.toml\"\n").unwrap();
+        assert_eq!(sweep(&variant, "0..4").1["exit"], exit, "{name}");
+    }
+}
