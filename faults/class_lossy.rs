@@ -28,7 +28,8 @@ pub const ABOUT: &str = "Frames of one class between the selected hosts and the 
                          raft, answer, hello, snapshot and client.";
 
 pub fn make(p: Params) -> impl Fault {
-    let (sides, told) = (p.sides(), format!(", {} of `{}` lost", show_ratio(p.share), p.class.0));
+    let sides = p.sides();
+    let told = format!(", {} of `{}` lost", show_ratio(p.share), p.class.0);
     let hit = move |c: &mut Control<'_>, (a, b)| c.drop_class(a, b, &p.class.0, p.share);
     each(sides, told, hit, |c, (a, b)| c.spare_frames(a, b)).over("class_lossy")
 }

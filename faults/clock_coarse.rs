@@ -27,7 +27,8 @@ pub const ABOUT: &str = "For `lasts` the host's clocks show multiples of `step`,
                          its timers ring on that grid.";
 
 pub fn make(p: Params) -> impl Fault {
-    let (told, step) = (format!(", steps of {}", show(p.step)), nanos(p.step));
+    let told = format!(", steps of {}", show(p.step));
+    let step = nanos(p.step);
     each(Selected, told, move |c, h| c.coarsen_clock(h, step), |c, h| c.uncoarsen_clock(h))
         .over("clock_coarse")
 }

@@ -30,7 +30,8 @@ host::settings! {
 pub const ABOUT: &str = "The host's clocks run fast or slow by `by` for `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
-    let (told, ppm) = (format!(", {} {}", show_ratio(p.by), p.direction.word()), i64::from(p.by.0));
+    let told = format!(", {} {}", show_ratio(p.by), p.direction.word());
+    let ppm = i64::from(p.by.0);
     let ppm = if p.direction == Pace::Slow { -ppm } else { ppm };
     each(Selected, told, move |c, h| c.drift_clock(h, ppm), |c, h| c.undrift_clock(h))
         .over("clock_drift")

@@ -34,7 +34,8 @@ pub fn make(p: Params) -> impl Fault {
 impl Fault for Params {
     fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
         self.again(control, hosts, 0);
-        let (by, period) = (show(self.by), show(self.period));
+        let by = show(self.by);
+        let period = show(self.period);
         format!("{}, {by} every {period}", names(control, hosts))
     }
 

@@ -39,14 +39,16 @@ impl Fault for Params {
             control.crash(*host);
             control.again(nanos(self.down), (hosts.len() + i) as u64);
         }
-        let (up, down) = (show(self.up), show(self.down));
+        let up = show(self.up);
+        let down = show(self.down);
         format!("{}, up to {up} up and {down} down", names(control, hosts))
     }
 
     /// Numbers count turns, and within a turn the hosts; odd turns start, even ones crash.
     fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
         let count = hosts.len() as u64;
-        let (turn, host) = (number / count, hosts[(number % count) as usize]);
+        let turn = number / count;
+        let host = hosts[(number % count) as usize];
         let after = if turn % 2 == 1 {
             control.boot(host);
             let most = nanos(self.up);

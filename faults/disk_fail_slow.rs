@@ -37,6 +37,7 @@ pub const ABOUT: &str =
 
 pub fn make(p: Params) -> impl Fault {
     let factor = (p.least.min(p.most), p.least.max(p.most));
-    let (slow_ns, well_ns) = (nanos(p.episode), nanos(p.calm));
+    let slow_ns = nanos(p.episode);
+    let well_ns = nanos(p.calm);
     troubled("disk_fail_slow", "", &Text::default(), Trouble::Episodes { factor, slow_ns, well_ns })
 }

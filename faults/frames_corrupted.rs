@@ -26,7 +26,8 @@ pub const ABOUT: &str = "A share of the frames between the selected hosts and th
                          for `lasts`: caught below and sent again, or delivered with a byte changed.";
 
 pub fn make(p: Params) -> impl Fault {
-    let (sides, told) = (p.sides(), format!(", {} damaged", show_ratio(p.share)));
+    let sides = p.sides();
+    let told = format!(", {} damaged", show_ratio(p.share));
     let hit = move |c: &mut Control<'_>, (a, b)| c.damage_frames(a, b, p.share, p.caught);
     each(sides, told, hit, |c, (a, b)| c.spare_frames(a, b)).over("frames_corrupted")
 }

@@ -32,7 +32,8 @@ pub const ABOUT: &str = "A share of the datagrams, and of the streams that are d
                          selected hosts and the others arrives a second time for `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
-    let (sides, told) = (p.sides(), format!(", {} twice", show_ratio(p.share)));
+    let sides = p.sides();
+    let told = format!(", {} twice", show_ratio(p.share));
     let hit = move |c: &mut Control<'_>, (a, b)| c.duplicate_frames(a, b, p.share, nanos(p.within));
     each(sides, told, hit, |c, (a, b)| c.spare_frames(a, b)).over("frames_duplicated")
 }

@@ -44,7 +44,8 @@ impl Params {
 impl Fault for Params {
     fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
         self.again(control, hosts, 0);
-        let (down, period) = (show_ratio(self.down), show(self.period));
+        let down = show_ratio(self.down);
+        let period = show(self.period);
         format!("{}, down {down} of {period}", self.sides().show(control, hosts))
     }
 

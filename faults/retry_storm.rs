@@ -57,6 +57,7 @@ pub const ABOUT: &str = "For `lasts` a share of the clients, each by its own dra
                          than `within` for an answer and then asks again at once.";
 
 pub fn make(p: Params) -> impl Fault {
-    let (urge, told) = (Urge::Hurry { within: p.within }, format!(", after {}", show(p.within)));
+    let urge = Urge::Hurry { within: p.within };
+    let told = format!(", after {}", show(p.within));
     Urged { share: p.share, urge, told, word: "retry_storm" }
 }

@@ -27,7 +27,8 @@ pub const ABOUT: &str =
     "For `lasts` timers that the host sets ring late, each by a drawn time of up to `by`.";
 
 pub fn make(p: Params) -> impl Fault {
-    let (told, by) = (format!(", by up to {}", show(p.by)), nanos(p.by));
+    let told = format!(", by up to {}", show(p.by));
+    let by = nanos(p.by);
     each(Selected, told, move |c, h| c.delay_timers(h, by), |c, h| c.undelay_timers(h))
         .over("timers_late")
 }

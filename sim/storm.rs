@@ -230,8 +230,8 @@ impl Storm {
         if done.status.success() {
             return;
         }
-        let (page, errors) =
-            (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+        let page = String::from_utf8_lossy(&done.stdout);
+        let errors = String::from_utf8_lossy(&done.stderr);
         // After the summary of the seeds comes the report of the first that failed, if it has one.
         let lines: Vec<&str> = page.lines().collect();
         let report =

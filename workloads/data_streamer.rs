@@ -208,7 +208,8 @@ impl Stream {
         let rows = u64::from(batch.count());
         lane.queue.push_back((op, batch));
         state.ops += 1;
-        let (in_flight, allowed) = (state.in_flight, self.allowed(&state));
+        let in_flight = state.in_flight;
+        let allowed = self.allowed(&state);
         drop(state);
         let partition_ = partition as u32;
         let event = StreamEvent::Enlisted { partition: partition_, rows, in_flight, allowed };
@@ -273,7 +274,8 @@ impl Stream {
             }
         }
         self.client.returned(op, end, 0, rows);
-        let (done, attempts) = (end == OpEnd::Ok, outcome.attempts.into());
+        let done = end == OpEnd::Ok;
+        let attempts = outcome.attempts.into();
         self.client.host.emit(StreamEvent::Over { partition, rows, done, attempts });
         outcome.done
     }
@@ -289,7 +291,8 @@ impl Stream {
 
     /// Sends pages that are not full and have waited, where nothing else is on its way.
     async fn flush(self: Arc<Self>) {
-        let (clock, every) = (self.client.host.clock(), self.load.params.auto_flush);
+        let clock = self.client.host.clock();
+        let every = self.load.params.auto_flush;
         loop {
             clock.sleep(every).await;
             let now = clock.now();
@@ -311,7 +314,8 @@ impl StreamLoad {
         let refused = Arc::new(AtomicBool::new(false));
         let thread = client.host.thread("main");
         let build = |partition| {
-            let (grid, refused) = (grid.clone(), refused.clone());
+            let grid = grid.clone();
+            let refused = refused.clone();
             thread.spawn("stream_index", async move {
                 let mut done = Err(Refusal::Unknown);
                 while matches!(done, Err(Refusal::Unknown | Refusal::NotPrimary)) {
@@ -398,7 +402,8 @@ impl Load for StreamLoad {
                 greedy: client.host.planted(Plant("demand_ignored")),
             });
             let _flushing = Until(vec![thread.spawn("stream_flush", stream.clone().flush())]);
-            let (rows, parts) = (self.params.rows, self.params.parts);
+            let rows = self.params.rows;
+            let parts = self.params.parts;
             for part in 0..parts {
                 stream.run(rows * part / parts, rows * (part + 1) / parts).await;
             }

@@ -193,7 +193,8 @@ impl Common {
     pub(crate) async fn reach(&self, client: &Client) -> Cluster {
         let thread = client.host.thread(IO);
         let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
-        let (topic, partitions) = (&self.topic.0, self.partitions as u32);
+        let topic = &self.topic.0;
+        let partitions = self.partitions as u32;
         let replicas = if self.replicas == 0 { -1 } else { self.replicas as i16 };
         while cluster.create(topic, partitions, replicas, CREATION).await.is_err() {
             // Too few brokers may be there yet.
@@ -233,8 +234,11 @@ impl Common {
         written: &Written,
         options: Options,
     ) -> Made {
-        let (acks, idempotent) = (options.acks, options.idempotent);
-        let (client, written, kind) = (client.clone(), written.clone(), self.content);
+        let acks = options.acks;
+        let idempotent = options.idempotent;
+        let client = client.clone();
+        let written = written.clone();
+        let kind = self.content;
         let host = client.host.clone();
         let voice = Voice { client, producer, producers, written, kind, acks, idempotent };
         let producer = Producer::new(&host, thread, cluster, options, Arc::new(voice));
@@ -287,9 +291,11 @@ pub(crate) fn produces<A: Settings>(params: With<A>) -> impl Workload
 where
     Produces<A>: Load,
 {
-    let (clients, kind) = (params.common.clients, params.common.content);
+    let clients = params.common.clients;
+    let kind = params.common.content;
     let start = move || {
-        let (params, pool) = (params.clone(), pool(kind));
+        let params = params.clone();
+        let pool = pool(kind);
         Produces { params, kind, pool, written: Written::default() }
     };
     Anew { clients, start }
@@ -335,7 +341,8 @@ impl Common {
         let written = written.partitions.load(Ordering::Relaxed);
         let back = |partition| {
             let consumer = Consumer::new(&client.host, &thread, &cluster, Patience::default());
-            let (client, place) = (client.clone(), self.place(partition));
+            let client = client.clone();
+            let place = self.place(partition);
             async move {
                 let sink = |fetched: Fetched<'_>| record(&client, &fetched, true);
                 match consumer.read_all(&place, UNREADABLE, sink).await {

@@ -86,14 +86,17 @@ impl Pace {
 impl Produces<Params> {
     /// Hands in the records of a client, until it has no more.
     async fn hand_in(&self, client: &Client, thread: &Thread, made: &Made) {
-        let (own, common) = (&self.params.own, &self.params.common);
+        let own = &self.params.own;
+        let common = &self.params.common;
         let clock = client.host.clock();
-        let (clients, index) = (common.clients, client.index);
+        let clients = common.clients;
+        let index = client.index;
         let dealt = |count: u64| (count + clients - 1 - index) / clients;
         let count = (own.count > 0).then(|| dealt(own.count));
         let began = clock.now();
         let pace = Pace { rate: own.rate, clients, index, count, tick: own.tick, began };
-        let (mut burst, mut handed) = (0, 0);
+        let mut burst = 0;
+        let mut handed = 0;
         while !pace.over(handed) {
             let (due, at) = pace.due(burst);
             clock.sleep_until(at).await;
@@ -120,7 +123,8 @@ impl Produces<Params> {
         rng: &mut Rng,
     ) {
         let common = &self.params.common;
-        let ((least, most), drawn) = (common.sizes(), common.partitioner == Partitioner::Drawn);
+        let (least, most) = common.sizes();
+        let drawn = common.partitioner == Partitioner::Drawn;
         let writer = writer(client.number, 0);
         kafka_records::submit(client, records.end - records.start);
         for record in records {
@@ -154,7 +158,9 @@ impl Load for Produces<Params> {
             let cluster = common.reach(&client).await;
             let made = common.producer(&client, &cluster, (0, 1), &self.written);
             let work = self.clone();
-            let (its, on, to) = (client.clone(), thread.clone(), made.clone());
+            let its = client.clone();
+            let on = thread.clone();
+            let to = made.clone();
             let (ended, over) = tokio::sync::oneshot::channel();
             // A client's own work is done by a task of its thread, which it may have to hold.
             let task = thread.spawn("load", async move {

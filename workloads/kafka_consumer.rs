@@ -71,7 +71,8 @@ impl KafkaConsumer {
 
     fn patience(&self) -> Patience {
         let Params { wait, request_timeout, .. } = self.params;
-        let (min_bytes, max_bytes) = (self.params.min_bytes.0, self.params.max_bytes.0);
+        let min_bytes = self.params.min_bytes.0;
+        let max_bytes = self.params.max_bytes.0;
         Patience { wait, min_bytes, max_bytes, request_timeout }
     }
 }
@@ -86,7 +87,8 @@ impl Load for KafkaConsumer {
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
             let consumer = Consumer::new(&client.host, &thread, &cluster, self.patience());
             let records = Arc::new(AtomicU64::new(0));
-            let (its, read) = (client.clone(), records.clone());
+            let its = client.clone();
+            let read = records.clone();
             let load = self.clone();
             let follow = consumer.follow(self.places(), move |fetched| {
                 load.progress.note(!fetched.records.is_empty());

@@ -51,7 +51,8 @@ fn lines(len: usize) -> Vec<u8> {
         let bits = mixed(n);
         let action = ACTIONS[(bits % 5) as usize];
         let page = PAGES[(bits >> 8) as usize % 6];
-        let (user, session) = ((bits >> 16) % 50_000, mixed(bits) >> 16);
+        let user = (bits >> 16) % 50_000;
+        let session = mixed(bits) >> 16;
         let cents = (bits >> 40) % 100_000;
         let line = format!(
             "{{\"id\":{n},\"user\":\"user-{user}\",\"session\":\"{session:012x}\",\

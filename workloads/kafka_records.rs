@@ -125,8 +125,10 @@ impl Witness for Voice {
             }
             self.invoke(batch);
         }
-        let (client, first) = (self.writer(), number(self.kind, place.partition, batch.first));
-        let (place, acks) = (place.clone(), self.acks);
+        let client = self.writer();
+        let first = number(self.kind, place.partition, batch.first);
+        let place = place.clone();
+        let acks = self.acks;
         let (event, end, version) = match outcome {
             Outcome::Acked { offset } => {
                 self.written.progress.note(true);
@@ -169,7 +171,8 @@ struct Run {
 fn recognise(value: &[u8]) -> Option<(u64, u64)> {
     let (head, content) = value.split_at_checked(HEAD as usize)?;
     let number = |at: usize| head[at..at + 8].try_into().ok().map(u64::from_be_bytes);
-    let (writer, number) = (number(0)?, number(8)?);
+    let writer = number(0)?;
+    let number = number(8)?;
     let pool = pool(Content::ALL.get((number >> KIND_SHIFT) as usize).copied()?);
     let start = starts_at(&pool, writer, number);
     (pool.get(start..start + content.len())? == content).then_some((writer, number))

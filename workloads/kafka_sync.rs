@@ -116,7 +116,9 @@ impl Worker {
         kafka_records::submit(&self.client, 1);
         let room = self.producer.room(bytes).await;
         let at = asked.partition as usize % self.lanes.len();
-        let (load, writer, partition) = (&self.load, self.writer, at as u32);
+        let load = &self.load;
+        let writer = self.writer;
+        let partition = at as u32;
         let value = |counted| {
             let number = number(load.kind, partition, counted);
             kafka_records::value(&load.pool, writer, number, asked.content)

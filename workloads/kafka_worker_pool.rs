@@ -107,7 +107,8 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
         return Err("buffer_memory must hold at least one value".into());
     }
     let start = move || {
-        let (params, common) = (params.clone(), common.clone());
+        let params = params.clone();
+        let common = common.clone();
         Pool { params, common, written: Written::default(), values: pool(Content::Json) }
     };
     Ok(Anew { clients: 1, start })
@@ -252,14 +253,16 @@ impl Worker {
         for _ in 0..due.full {
             let began = clock.now();
             self.thread.run(Work { kind: "v8_mark_compact", bytes: due.live }, || ()).await;
-            let (live, ns) = (due.live, nanos(clock.now().since(began)));
+            let live = due.live;
+            let ns = nanos(clock.now().since(began));
             self.client.host.emit(KernelEvent::Collected { full: true, live, garbage: 0, ns });
         }
     }
 
     /// Hands one record in, and returns who hears of its batch, if that is wanted.
     async fn put(&mut self, heard: bool) -> Option<Receiver<Outcome>> {
-        let (load, made) = (&self.load, &self.made);
+        let load = &self.load;
+        let made = &self.made;
         let bytes = load.params.value.0;
         let at = (self.handed % made.lanes.len() as u64) as usize;
         self.handed += 1;
@@ -302,11 +305,13 @@ impl Load for Pool {
             self.common.declare(&client, &self.written);
             let cluster = self.common.reach(&client).await;
             let _memory = client.host.memory().claim("node", self.memory());
-            let (workers, options) = (self.params.workers, self.params.options(&self.common));
+            let workers = self.params.workers;
+            let options = self.params.options(&self.common);
             let worker = |at: u64| {
                 let thread = client.host.thread(NAMES[at as usize].as_str());
                 let helper = client.host.thread(HELPERS[at as usize % HELPERS.len()]);
-                let (on, which) = ((&client, thread.clone()), (at, workers));
+                let on = (&client, thread.clone());
+                let which = (at, workers);
                 let options = options.clone();
                 let made = self.common.producer_on(on, &cluster, which, &self.written, options);
                 let worker = Worker {

@@ -202,7 +202,8 @@ impl Worker<'_> {
     }
 
     async fn command(&mut self, asked: &Asked, key: String) {
-        let (op, within) = (asked.op, self.load.params.within);
+        let op = asked.op;
+        let within = self.load.params.within;
         let (id, value) = match asked.kind {
             Kind::Delete => (0, Bytes::new()),
             _ => (value_id(self.client.number, op), asked.value.clone()),
@@ -257,11 +258,14 @@ impl Worker<'_> {
 
     async fn range(&mut self, asked: &Asked) {
         let keys = self.load.params.slice(asked.key, asked.keys);
-        let (first, last) = (&keys[0], &keys[keys.len() - 1]);
+        let first = &keys[0];
+        let last = &keys[keys.len() - 1];
         self.client.invoked(asked.op, "range", &format!("{first}..{last}"), 0);
         // The least name behind the last one.
         let behind = format!("{last}\0");
-        let (from, to, limit) = (first.as_bytes(), behind.as_bytes(), keys.len() as u32);
+        let from = first.as_bytes();
+        let to = behind.as_bytes();
+        let limit = keys.len() as u32;
         match self.store.range(from, to, limit, self.load.params.within).await {
             Listing::Items { items, more } => {
                 self.load.progress.note(true);
@@ -372,9 +376,11 @@ mod tests {
 
     #[test]
     fn a_change_of_the_shares_changes_kinds_only() {
-        let (some, none) = (with(&[]), with(&[("gets", "0%"), ("ranges", "0%"), ("cas", "0%")]));
+        let some = with(&[]);
+        let none = with(&[("gets", "0%"), ("ranges", "0%"), ("cas", "0%")]);
         for op in 0..50 {
-            let (a, b) = (draw(&some, op), draw(&none, op));
+            let a = draw(&some, op);
+            let b = draw(&none, op);
             assert_eq!(Asked { kind: Kind::Put, ..a }, Asked { kind: Kind::Put, ..b });
         }
     }

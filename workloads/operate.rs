@@ -101,7 +101,8 @@ impl Params {
 
     /// What the act makes of the cluster.
     fn target(&self, Membership { mut voters, mut learners, .. }: Membership) -> Target {
-        let (member, by) = (self.member.0, self.by.0);
+        let member = self.member.0;
+        let by = self.by.0;
         voters.retain(|id| *id != member && *id != by);
         learners.retain(|id| *id != member && *id != by);
         match self.act {

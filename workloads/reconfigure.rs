@@ -179,7 +179,8 @@ impl Changes {
         let Group { voters, learners } = asked.next.clone();
         let bits = asked.next.bits();
         client.invoked(op, "change", "members", bits);
-        let (voters, learners) = (voters.into_iter().collect(), learners.into_iter().collect());
+        let voters = voters.into_iter().collect();
+        let learners = learners.into_iter().collect();
         let target = Target { voters, learners, catch_up: asked.catch_up, since: None };
         let initial = Group::begins(client.members.all.len() as u64, self.params.voters);
         let differs = asked.next != initial;

@@ -66,7 +66,8 @@ mod tests {
     #[test]
     fn larger_sends_leave_more_alive() {
         let mut heap = Heap::default();
-        let (few, many) = (heap.encode(10_000), heap.encode(100_000));
+        let few = heap.encode(10_000);
+        let many = heap.encode(100_000);
         assert_eq!((few.young, many.young), (6, 60));
         assert!(many.live > 3 * few.live);
         assert!(many.full > few.full);

@@ -179,7 +179,8 @@ fn read_http(bytes: &[u8], gets: bool, closed: bool) -> Read {
 
 /// A body in pieces, each behind its length; and how many bytes that took.
 fn pieces(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, String> {
-    let (mut body, mut at) = (Vec::new(), 0);
+    let mut body = Vec::new();
+    let mut at = 0;
     loop {
         match httparse::parse_chunk_size(&bytes[at..]) {
             Ok(httparse::Status::Partial) => return Ok(None),
@@ -223,7 +224,8 @@ impl Line {
         let gone = |_| String::new();
         let bytes = self.protocol.write(request);
         self.sender.send(Class("client"), bytes.into()).await.map_err(gone)?;
-        let (gets, mut closed) = (matches!(request, Request::Get { .. }), false);
+        let gets = matches!(request, Request::Get { .. });
+        let mut closed = false;
         loop {
             if let Some((answer, len)) = self.protocol.read(&self.arrived, gets, closed)? {
                 self.over = closed || self.protocol.ends(&self.arrived.split_to(len));

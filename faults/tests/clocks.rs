@@ -23,7 +23,8 @@ async fn sleeper(host: Host, told: Told<(String, Woke)>) -> std::io::Result<()> 
     loop {
         let due = clock.now() + ms(7);
         clock.sleep_until(due).await;
-        let (now, wall) = (clock.now(), clock.wall());
+        let now = clock.now();
+        let wall = clock.wall();
         assert!(now >= due, "a sleep ended early on its own clock");
         assert!(now >= last, "the monotonic clock went back");
         last = now;
@@ -47,7 +48,8 @@ fn late_us(wakes: &[Woke]) -> Vec<u64> {
 #[test]
 fn stolen_cores_make_threads_late_by_quanta() {
     let rest = "on=n1 when=100ms lasts=800ms share=50% quantum=4ms";
-    let (mut late, mut all) = (0, 0);
+    let mut late = 0;
+    let mut all = 0;
     for seed in 0..6 {
         let (outcome, [hit, spared]) = sleeps(&fault("cpu_steal", rest), seed);
         let us = late_us(&hit);

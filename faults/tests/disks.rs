@@ -44,7 +44,9 @@ type Told = Arc<Mutex<Story>>;
 
 /// Appends and syncs a record every 5 ms, and a name every 20 ms. Errors are told and, if `stubborn`, borne.
 async fn keeper(host: Host, story: Told, stubborn: bool) -> io::Result<()> {
-    let (disk, clock, me) = (host.disk(), host.clock(), host.name().to_string());
+    let disk = host.disk();
+    let clock = host.clock();
+    let me = host.name().to_string();
     let mut names = disk.list("").await?;
     names.retain(|name| name != "log");
     let file = disk.open("log", OpenMode::CreateIfMissing).await?;
@@ -134,7 +136,8 @@ const LONG: &str = "when=300ms lasts=500ms";
 
 #[test]
 fn a_torn_power_loss_takes_sectors_out_of_what_was_on_its_way() {
-    let (mut torn, mut holes) = (0, 0);
+    let mut torn = 0;
+    let mut holes = 0;
     for seed in 0..30 {
         let rest = "when=601ms..605ms lasts=50ms missing=40%";
         let (outcome, found, _) = toy(&fault("write_torn", rest), seed, false);
@@ -286,7 +289,8 @@ fn a_lying_sync_is_found_out_by_a_power_loss() {
 fn names_are_lost_with_the_power() {
     for (reach, most) in [("unsynced", 2), ("synced", 1_000)] {
         let lost = fault("dir_entry_lost", &format!("{LONG} reach={reach}"));
-        let (mut undone, mut deep) = (0, 0);
+        let mut undone = 0;
+        let mut deep = 0;
         for seed in 0..10 {
             let (outcome, found, story) = toy(&format!("{FORGETS}{lost}{POWER}"), seed, false);
             let before = story.found.iter().filter(|f| f.host == "n1").count();

@@ -22,7 +22,8 @@ struct Ends {
 /// Two files with bytes that several syncs have followed, one of which is read every 10 ms. A node that never
 /// finds anything wrong ends in the middle of the load, without a reason.
 async fn ender(host: Host, ends: Ends) -> Result<()> {
-    let (disk, clock) = (host.disk(), host.clock());
+    let disk = host.disk();
+    let clock = host.clock();
     let first = host.name() == "n1" && disk.list("").await?.is_empty();
     if !first {
         return std::future::pending().await;

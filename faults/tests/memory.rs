@@ -63,7 +63,8 @@ fn spans(story: &Story, host: &str, what: &str) -> Vec<u64> {
 
 /// On threads of their own: a heart that beats every 5 ms, and work of 20 ms each time.
 fn lives(host: &Host, story: &Story) {
-    let (own, tells) = (host.clone(), story.clone());
+    let own = host.clone();
+    let tells = story.clone();
     drop(host.thread("heart").spawn("beats", async move {
         loop {
             let from = own.clock().now();
@@ -71,7 +72,9 @@ fn lives(host: &Host, story: &Story) {
             tell(&tells, &own, "beat", from);
         }
     }));
-    let (own, tells, thread) = (host.clone(), story.clone(), host.thread("worker"));
+    let own = host.clone();
+    let tells = story.clone();
+    let thread = host.thread("worker");
     drop(host.thread("worker").spawn("works", async move {
         loop {
             let from = own.clock().now();
@@ -133,7 +136,8 @@ fn a_collection_stops_every_thread_of_its_host_and_of_no_other() {
     let works = spans(&story, "n1", "work");
     // Work under way keeps what it has done and takes longer by the stop; where the worker rests
     // when the world stops, no work does.
-    let (plain, longer) = (19_990..=20_010, 204_980..=205_010);
+    let plain = 19_990..=20_010;
+    let longer = 204_980..=205_010;
     assert!(works.iter().all(|us| plain.contains(us) || longer.contains(us)), "{works:?}");
     assert!((1..=collections.len()).contains(&late(works)));
     assert!(spans(&story, "n2", "beat").iter().all(|us| *us < 6_000));
@@ -231,7 +235,8 @@ fn a_node_that_gives_up_over_a_refusal_is_started_again() {
     let mut constants = DOTNET.to_vec();
     constants.push(("memory_heap_limit", "20MB"));
     let outcome = outcome(registry(node), &constants, "", 1);
-    let (boots, ends) = (lines(&outcome, "n1", "booted"), lines(&outcome, "n1", "exited"));
+    let boots = lines(&outcome, "n1", "booted");
+    let ends = lines(&outcome, "n1", "exited");
     assert!(boots.len() >= 2 && ends.len() >= 2, "{boots:?} {ends:?}");
     assert!(ends[0].text.contains("do not fit"), "{}", ends[0].text);
 }
@@ -244,7 +249,8 @@ async fn grows(host: Host, story: Story) -> std::io::Result<()> {
             self.0.lock().unwrap().push(("n1".into(), "dropped", 0));
         }
     }
-    let (clock, guard) = (host.clock(), Ends(story.clone()));
+    let clock = host.clock();
+    let guard = Ends(story.clone());
     drop(host.thread("other").spawn("bystander", async move {
         let _guard = guard;
         loop {
@@ -296,7 +302,8 @@ cpu_steal when=0ms..1500ms lasts=10ms..400ms times=1..3
 /// Keeps some of what it allocates, so that its process is ended now and then.
 async fn hoards(host: Host) -> std::io::Result<()> {
     lives(&host, &Story::default());
-    let (memory, mut rng) = (host.memory(), host.rng("hoard", 0));
+    let memory = host.memory();
+    let mut rng = host.rng("hoard", 0);
     let mut kept = Vec::new();
     loop {
         host.clock().sleep(Duration::from_micros(rng.between(100, 9_000))).await;

@@ -137,7 +137,8 @@ fn a_full_disk_refuses_writes_and_has_room_again() {
     let refused: Vec<u64> =
         told(&story).into_iter().filter(|(_, ok)| !ok).map(|(at, _)| at).collect();
     assert_eq!(effects(&outcome, "disk_full"), refused.len() as u64);
-    let (first, last) = (refused[0], refused[refused.len() - 1]);
+    let first = refused[0];
+    let last = refused[refused.len() - 1];
     // The boot takes a while, and the load begins later still.
     assert!(refused.len() > 20 && last - first < 410, "{refused:?}");
     assert!(told(&story).iter().any(|(at, ok)| *ok && *at > last), "it never recovers");
@@ -230,7 +231,8 @@ fn a_slow_link_adds_what_it_says_and_stops_doing_so() {
 #[test]
 fn a_lossy_link_delays_streams_and_stops_doing_so() {
     let rest = "on=n2 when=100ms lasts=300ms loss=10%";
-    let (mut lost, mut fair) = (0, 0);
+    let mut lost = 0;
+    let mut fair = 0;
     for seed in 0..8 {
         let (outcome, worst, last) = talks(&fault("link_lossy", rest), seed);
         lost += effects(&outcome, "link_lossy");

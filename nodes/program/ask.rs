@@ -75,7 +75,8 @@ fn one<T: Future<Output = Answer> + Send + 'static>(
     command: &'static str,
     perform: impl FnOnce(Client, Duration) -> T,
 ) -> Result<ExitCode, Failure> {
-    let (mut members, within) = (file::members(whom)?, whom.within);
+    let mut members = file::members(whom)?;
+    let within = whom.within;
     let machine = Machine::diskless("client").start().map_err(cannot)?;
     if whom.config.is_none() {
         let told = ask_all(&machine, &members, within.min(INTRODUCTION))?;
@@ -100,7 +101,8 @@ fn one<T: Future<Output = Answer> + Send + 'static>(
 
 /// What each member says of itself.
 fn status(whom: &Whom) -> Result<ExitCode, Failure> {
-    let (members, within) = (file::members(whom)?, whom.within);
+    let members = file::members(whom)?;
+    let within = whom.within;
     let machine = Machine::diskless("client").start().map_err(cannot)?;
     let told = ask_all(&machine, &members, within)?;
     show::status(&members, whom.config.as_deref(), &told, whom.format)
@@ -136,7 +138,8 @@ fn others(
     within: Duration,
 ) -> Vec<(u64, Addr)> {
     let Some(at) = told.iter().position(Result::is_ok) else { return Vec::new() };
-    let (host, (tx, rx)) = (machine.host(), mpsc::channel());
+    let host = machine.host();
+    let (tx, rx) = mpsc::channel();
     let mut client = Client::new(host.clone(), members.clone(), identity(&host));
     host.thread("main").spawn("addresses", async move {
         let _ = tx.send(client.addresses_at(at, within).await);

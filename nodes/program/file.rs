@@ -125,7 +125,8 @@ pub fn members(whom: &Whom) -> Result<Members, Failure> {
             let doc = document(path)?;
             let as_one_of =
                 |node: &Node| read(&doc, Some(path), &(node.fields)(), (node.config)().as_mut());
-            let (store, others) = (&NODES[0], &NODES[1..]);
+            let store = &NODES[0];
+            let others = &NODES[1..];
             let said = as_one_of(store).map_err(|why| {
                 match others.iter().find(|node| as_one_of(node).is_ok()) {
                     Some(other) => another(path, store.word, other.word),

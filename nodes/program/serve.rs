@@ -52,7 +52,8 @@ pub fn serve(order: Order) -> Result<ExitCode, Failure> {
     let outcome =
         shell.and_then(|shell| shell.block_on(watch(&machine, node.word, config, members)));
     machine.settle(GRACE);
-    let (panics, syncs) = (machine.panics(), machine.syncs());
+    let panics = machine.panics();
+    let syncs = machine.syncs();
     machine.shutdown();
     if !panics.is_empty() {
         let text = format!("{name} panicked: {}", panics.join("; "));
@@ -78,7 +79,8 @@ async fn watch(
     };
     let (tx, mut ended) = oneshot::channel();
     let host = machine.host();
-    let (node, running) = (host.clone(), members.clone());
+    let node = host.clone();
+    let running = members.clone();
     host.thread("main").spawn(word, async move {
         let _ = tx.send(config.run(node, running).await);
     });

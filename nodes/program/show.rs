@@ -145,7 +145,8 @@ pub fn answer(command: &str, answer: &Answer, format: Format) -> Result<ExitCode
         (Format::Human, Answer::Value { value, .. }) => out(value)?,
         (Format::Human, Answer::Items { items, more }) => {
             let line = |item: &Item| {
-                let (key, value) = (item.key.escape_ascii(), item.value.escape_ascii());
+                let key = item.key.escape_ascii();
+                let value = item.value.escape_ascii();
                 format!("{key}\t{}\t{value}\n", item.version)
             };
             out(items.iter().map(line).collect::<String>().as_bytes())?;
@@ -206,8 +207,10 @@ pub fn status(
 /// Where another node is than the file says.
 fn others(members: &Members, file: &Path, told: &[Told]) -> Vec<String> {
     let other = |(member, told): (&Member, &Told)| {
-        let (me, file) = (told.as_ref().ok()?.0, file.display());
-        let (id, addr) = (member.id, &member.client_addr);
+        let me = told.as_ref().ok()?.0;
+        let file = file.display();
+        let id = member.id;
+        let addr = &member.client_addr;
         (me != id).then(|| format!("{addr} says that it is n{me}, but {file} has n{id} there"))
     };
     members.all.iter().zip(told).filter_map(other).collect()

@@ -77,9 +77,11 @@ fn a_torn_tail_is_cut_and_damage_is_refused() {
     assert_eq!(cluster.stop(3).code(), Some(0));
     let all = segments(&cluster, 3);
     assert!(all.len() >= 2, "{all:?}");
-    let (first, last) = (all.first().unwrap().clone(), all.last().unwrap().clone());
+    let first = all.first().unwrap().clone();
+    let last = all.last().unwrap().clone();
     let len = |path: &PathBuf| fs::metadata(path).unwrap().len() as usize;
-    let (middle, early) = (len(&first) / 2, len(&last) / 3);
+    let middle = len(&first) / 2;
+    let early = len(&last) / 3;
     refuses(&mut cluster, 3, &first, middle);
     refuses(&mut cluster, 3, &last, early);
     cluster.put_all(&mut client, 760..800);
@@ -106,7 +108,8 @@ fn a_torn_tail_is_cut_and_damage_is_refused() {
 fn a_folder_serves_only_what_it_was_made_with() {
     let mut cluster = Cluster::start("owners", 47, "");
     cluster.stop_all();
-    let (member, data) = (&cluster.members.all[0], cluster.folder(1).display().to_string());
+    let member = &cluster.members.all[0];
+    let data = cluster.folder(1).display().to_string();
     let addrs = [&member.peer_addr.0, &member.client_addr.0];
     // A node that did begin would end over its ports, and the test with it.
     let taken = addrs.map(|addr| TcpListener::bind(addr).unwrap());

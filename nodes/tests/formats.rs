@@ -33,7 +33,8 @@ fn released(kind: &str) -> Vec<(PathBuf, String)> {
 
 /// All files below a folder.
 fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let (mut all, mut folders) = (BTreeMap::new(), vec![folder.to_path_buf()]);
+    let mut all = BTreeMap::new();
+    let mut folders = vec![folder.to_path_buf()];
     while let Some(next) = folders.pop() {
         for entry in fs::read_dir(next).unwrap() {
             let path = entry.unwrap().path();
@@ -95,7 +96,8 @@ impl Node {
     fn ask(&self, words: &[&str]) -> String {
         let asked = [words, &["--clients", &self.addrs[1], "--within", "60s"]].concat();
         let Output { status, stdout, stderr } = program(&asked).output().unwrap();
-        let (out, err) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
+        let out = String::from_utf8_lossy(&stdout);
+        let err = String::from_utf8_lossy(&stderr);
         assert_eq!(status.code(), Some(0), "{words:?}: {out}{err}");
         out.into_owned()
     }
@@ -123,7 +125,8 @@ fn client<T>(node: &Node, ask: impl AsyncFnOnce(&Cluster, &Consumer) -> T) -> T 
     let [peer, client] = node.addrs.clone().map(Addr);
     let members = Members { me: 0, all: vec![Member::new(1, peer, client)] };
     let machine = Machine::diskless("reader").start().unwrap();
-    let (host, thread) = (machine.host(), machine.host().thread("reader"));
+    let host = machine.host();
+    let thread = machine.host().thread("reader");
     let cluster = Cluster::new(&host, &thread, &members, 0);
     let consumer = Consumer::new(&host, &thread, &cluster, Patience::default());
     let answer = Runtime::new().unwrap().block_on(ask(&cluster, &consumer));

@@ -48,7 +48,8 @@ struct Broker {
 
 impl Broker {
     fn start() -> Broker {
-        let (dir, addr) = (Folder::new("hostile"), address(46, 9092));
+        let dir = Folder::new("hostile");
+        let addr = address(46, 9092);
         let mut node = program(&["broker", "--me", "1", "--clients", &addr]);
         node.args(["--peers", &address(46, 9192)]).arg("--data").arg(dir.join("n1"));
         node.args(["--set", "num_partitions=1", "max_connections=400", "wal_profile=low"]);
@@ -94,7 +95,9 @@ fn metadata() -> Vec<u8> {
 
 /// Produce version 3 to partition 0 of `t`; `said` is the length before the records.
 fn produce_saying(acks: i16, said: i32, records: &[u8]) -> Vec<u8> {
-    let (none, one, acks) = ((-1i16).to_be_bytes(), 1i32.to_be_bytes(), acks.to_be_bytes());
+    let none = (-1i16).to_be_bytes();
+    let one = 1i32.to_be_bytes();
+    let acks = acks.to_be_bytes();
     let head = [&none[..], &acks, &5000i32.to_be_bytes(), &one, &[0, 1], b"t", &one].concat();
     let body = [&head[..], &0i32.to_be_bytes(), &said.to_be_bytes(), records].concat();
     request(PRODUCE, 3, &body)
@@ -250,7 +253,8 @@ fn tell(broker: &Broker, what: &str, answer: &Answer, begin: Instant, before: u6
         Answer::Whole(None) => "answered".to_string(),
         Answer::Silence => "nothing".to_string(),
     };
-    let (time, after) = (begin.elapsed(), broker.memory("VmRSS") as i64 - before as i64);
+    let time = begin.elapsed();
+    let after = broker.memory("VmRSS") as i64 - before as i64;
     println!("{what:48} {answer:10} {:9.1} ms {grown:7} kB {after:7} kB", time.as_secs_f64() * 1e3);
     grown
 }
@@ -267,7 +271,8 @@ fn measured_within(
     work: impl FnOnce() -> Answer,
 ) -> Answer {
     broker.forget_peak();
-    let (before, begin) = (broker.memory("VmRSS"), Instant::now());
+    let before = broker.memory("VmRSS");
+    let begin = Instant::now();
     let answer = work();
     let grown = tell(broker, what, &answer, begin, before);
     assert!(grown <= room, "{what}: {grown} kB");
@@ -287,7 +292,8 @@ fn one(broker: &Broker, bytes: &[u8], error: usize) -> Answer {
 
 /// Many requests whose answers nobody reads, for as long as the broker takes them.
 fn never_reads(broker: &Broker) -> Answer {
-    let (mut raw, requests) = (broker.connect(), fetch(0, 0, i32::MAX).repeat(1000));
+    let mut raw = broker.connect();
+    let requests = fetch(0, 0, i32::MAX).repeat(1000);
     raw.set_write_timeout(Some(Duration::from_secs(1))).unwrap();
     for _ in 0..200 {
         match raw.write_all(&requests) {
@@ -306,8 +312,8 @@ fn flood(broker: &Broker) -> Answer {
         [&[0x90, 0x89, 0x7a, 0, 0, 0, 1, 0x80, 0x89, 0x7a][..], &[b'v'; 1_000_000], &[0]].concat();
     let records = batch(0, 1, &record);
     let write = || {
-        let (mut raw, frame) =
-            (broker.connect(), produce_saying(0, records.len() as i32, &records));
+        let mut raw = broker.connect();
+        let frame = produce_saying(0, records.len() as i32, &records);
         raw.set_write_timeout(Some(PATIENCE)).unwrap();
         raw.set_read_timeout(Some(PATIENCE)).unwrap();
         (0..150).for_each(|_| raw.write_all(&frame).unwrap());
@@ -355,7 +361,8 @@ fn serves(broker: &Broker) {
 /// Frames that never end: half of one, and a byte now and then. They take their time beside the others.
 fn slow(broker: &Broker) -> Vec<std::thread::JoinHandle<(&'static str, Answer, Duration)>> {
     let attack = |what: &'static str, at_once: usize, pause: Duration| {
-        let (mut raw, bytes) = (broker.connect(), produce(&vec![0; 1_000_000]));
+        let mut raw = broker.connect();
+        let bytes = produce(&vec![0; 1_000_000]);
         // One who has spoken does not have to go when there is a crowd.
         raw.write_all(&metadata()).unwrap();
         answer(&mut raw).unwrap();

@@ -96,7 +96,8 @@ async fn work(mut client: Client, over: Arc<AtomicBool>) -> Work {
     let mut work = Work::default();
     while !over.load(Ordering::Relaxed) {
         let op = WARM + work.outcomes.len() as u64;
-        let (key, value) = (format!("{}/{op:08}", client.id()), value(client.id(), op));
+        let key = format!("{}/{op:08}", client.id());
+        let value = value(client.id(), op);
         work.written += (key.len() + value.len()) as u64;
         let begin = Instant::now();
         work.outcomes.push(client.put(key.as_bytes(), op, value, PATIENCE).await);
@@ -159,23 +160,28 @@ fn garbage_costs_nothing() {
     let leader = cluster.leader();
     let mut client = cluster.client(6);
     cluster.put_all(&mut client, 0..WARM);
-    let (reign, elections) = (cluster.reign(), cluster.elections());
+    let reign = cluster.reign();
+    let elections = cluster.elections();
     assert_eq!(reign.1, leader);
     let pid = cluster.pid(leader);
     let over = Arc::new(AtomicBool::new(false));
     let worker = cluster.runtime.spawn(work(client, over.clone()));
-    let (rss, fds) = (memory(pid, "VmRSS"), descriptors(pid));
+    let rss = memory(pid, "VmRSS");
+    let fds = descriptors(pid);
     let grown = |line| memory(pid, line).saturating_sub(rss);
     let victim = &cluster.members.all[leader as usize - 1];
     attack(&[&victim.peer_addr, &victim.client_addr], crowd, |what| {
-        let (now, peak, fds) = (grown("VmRSS"), grown("VmHWM"), descriptors(pid));
+        let now = grown("VmRSS");
+        let peak = grown("VmHWM");
+        let fds = descriptors(pid);
         println!("{what}: grown by {now} kB, at most by {peak} kB; {fds} descriptors");
     });
     let fds_after =
         until("as few descriptors as before", || Some(descriptors(pid)).filter(|n| *n <= fds));
     over.store(true, Ordering::Relaxed);
     let Work { outcomes, written, longest } = cluster.runtime.block_on(worker).unwrap();
-    let (peak, rest) = (grown("VmHWM"), grown("VmRSS"));
+    let peak = grown("VmHWM");
+    let rest = grown("VmRSS");
     let most = |frames_kb| bound_kb(frames_kb, crowd, written);
     let done = outcomes.iter().filter(|o| matches!(o, Outcome::Ok { .. })).count();
     println!(

@@ -152,7 +152,8 @@ struct Told {
 impl Told {
     fn acknowledge(&self) {
         self.acknowledged.fetch_add(1, Ordering::Relaxed);
-        let (now, mut outage) = (Instant::now(), self.outage.lock().unwrap());
+        let now = Instant::now();
+        let mut outage = self.outage.lock().unwrap();
         let (last, longest) = outage.unwrap_or((now, Duration::ZERO));
         *outage = Some((now, longest.max(now - last)));
     }
@@ -181,7 +182,9 @@ async fn load(mut client: Client, told: Arc<Told>) -> (u64, Vec<Outcome>) {
 
 /// Everything that is in the store.
 fn read_back(cluster: &Cluster) -> BTreeMap<String, Bytes> {
-    let (mut client, mut all, mut from) = (cluster.client(1), BTreeMap::new(), Vec::new());
+    let mut client = cluster.client(1);
+    let mut all = BTreeMap::new();
+    let mut from = Vec::new();
     loop {
         let page = cluster.runtime.block_on(client.range(&from, b"", 10_000, PATIENCE));
         let Listing::Items { items, more } = page else { panic!("{page:?}") };
@@ -234,7 +237,10 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
     let agreed = cluster.agreed();
     let found = read_back(&cluster);
     assert_eq!(agreed.keys, found.len() as u64);
-    let (mut unknown, mut unknown_done, mut failed, mut wrong) = (0, 0, 0, Vec::new());
+    let mut unknown = 0;
+    let mut unknown_done = 0;
+    let mut failed = 0;
+    let mut wrong = Vec::new();
     for (id, outcomes) in &told_each {
         for (op, outcome) in (0..).zip(outcomes) {
             let key = format!("{id}/{op:08}");

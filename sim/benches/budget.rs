@@ -74,7 +74,8 @@ impl Bench {
     /// A seed of a row, without its instructions.
     fn timed(&self, row: &Row<'_>) -> Result<Figures, String> {
         let scenario = self.scenario(row)?;
-        let (mut times, mut counts) = ([Duration::ZERO; ROUNDS], [0; 3]);
+        let mut times = [Duration::ZERO; ROUNDS];
+        let mut counts = [0; 3];
         for time in &mut times {
             let before = cpu();
             counts = self.run(&scenario, row.seeds)?;
@@ -91,7 +92,8 @@ impl Bench {
         (rows, named): (&[Row<'_>], &[String]),
         say: &mut dyn FnMut(&str),
     ) -> Result<(u64, Option<String>), String> {
-        let (mut peak, mut uncounted) = (None, None);
+        let mut peak = None;
+        let mut uncounted = None;
         rows.iter().try_for_each(|row| self.scenario(row).map(drop))?;
         say(table::HEAD);
         for (at, row) in rows.iter().enumerate() {
@@ -115,7 +117,8 @@ impl Bench {
         self.run(&scenario, 1)?;
         let simulated = redis::all_processes() - before;
         let ratio = simulated.as_secs_f64() / real.as_secs_f64();
-        let (simulated, real) = (simulated / redis::REQUESTS, real / redis::REQUESTS);
+        let simulated = simulated / redis::REQUESTS;
+        let real = real / redis::REQUESTS;
         Ok(format!("{simulated:.1?}, {ratio:.1} times the {real:.1?} on the machine itself"))
     }
 
@@ -197,7 +200,8 @@ fn measure(
     say(&format!("\n- Peak memory of `{}`: {peak} MB.", rows[0].what));
     if named.is_empty() {
         let (claims, measures) = bench.shares(&bench.scenario(&Row::of("swarm", 1))?, 60);
-        let (claims, measures) = (100.0 * claims, 100.0 * measures);
+        let claims = 100.0 * claims;
+        let measures = 100.0 * measures;
         say(&format!(
             "- Of the time of `swarm`, checks take {claims:.1} % and measures {measures:.1} %."
         ));

@@ -44,7 +44,8 @@ pub fn for_real() -> Option<Duration> {
 fn ask(mut stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     for n in 0..REQUESTS {
-        let (key, value) = (format!("c0-{:03}", n % 1000), format!("{n:06}:{n:06}"));
+        let key = format!("c0-{:03}", n % 1000);
+        let value = format!("{n:06}:{n:06}");
         let request = format!("*3\r\n$3\r\nSET\r\n$6\r\n{key}\r\n$13\r\n{value}\r\n");
         stream.write_all(request.as_bytes())?;
         let mut answer = [0; 5];

@@ -26,7 +26,9 @@ pub fn line(what: &str, budget: &str, figures: &Figures) -> String {
         let each = figures.instructions.and_then(|all| all.checked_div(count));
         each.map_or("-".to_string(), |each| each.to_string())
     };
-    let (time, all, parts) = (figures.time, per(1000), figures.counts.map(per).join(" | "));
+    let time = figures.time;
+    let all = per(1000);
+    let parts = figures.counts.map(per).join(" | ");
     format!("| {what} | {time:.2?} | {budget} | {all} | {parts} |")
 }
 

@@ -94,7 +94,8 @@ impl Key {
         }
         match &self.acked {
             Some(newest) if write.version > 0 && newest.version == write.version => {
-                let (one, other) = (newest.left.show(), write.left.show());
+                let one = newest.left.show();
+                let other = write.left.show();
                 let version = write.version;
                 Err(format!(
                     "{one} and {other} were both acknowledged as version {version} of {name}"

@@ -342,22 +342,33 @@ mod tests {
     }
 
     fn sent(client: u64, first: u64, count: u64) -> RecordEvent {
-        let (place, acks, idempotent, since_ns) = (place(), -1, true, 0);
+        let place = place();
+        let acks = -1;
+        let idempotent = true;
+        let since_ns = 0;
         RecordEvent::Sent { place, client, first, count, acks, idempotent, since_ns }
     }
 
     fn told(client: u64, first: u64, count: u64, acks: i16) -> RecordEvent {
-        let (place, offset, attempts) = (place(), -1, 1);
+        let place = place();
+        let offset = -1;
+        let attempts = 1;
         RecordEvent::Told { place, client, first, count, offset, acks, attempts }
     }
 
     fn failed(client: u64, first: u64, unknown: bool) -> RecordEvent {
-        let (place, count, code, attempts) = (place(), 1, 0, 1);
+        let place = place();
+        let count = 1;
+        let code = 0;
+        let attempts = 1;
         RecordEvent::Failed { place, client, first, count, unknown, code, attempts }
     }
 
     fn back(client: u64, first: u64, count: u64) -> RecordEvent {
-        let (place, offset, watermark, back) = (place(), 0, 0, true);
+        let place = place();
+        let offset = 0;
+        let watermark = 0;
+        let back = true;
         RecordEvent::Read { place, client, first, count, offset, watermark, back }
     }
 
@@ -413,7 +424,12 @@ mod tests {
         let run = |deleted, start, first| {
             let mut check = AckedNeverLost::default();
             at(&mut check.places, &place()).deleted = deleted;
-            let (place, client, count, offset, acks, attempts) = (place(), 7, 10, 20, -1, 1);
+            let place = place();
+            let client = 7;
+            let count = 10;
+            let offset = 20;
+            let acks = -1;
+            let attempts = 1;
             let all = RecordEvent::ReadAll { place: place.clone(), start, end: 30 };
             let told = RecordEvent::Told { place, client, first: 0, count, offset, acks, attempts };
             let facts = [sent(7, 0, 10), told, back(7, first, 10 - first), all];

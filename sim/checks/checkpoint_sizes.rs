@@ -18,7 +18,8 @@ pub const WORD: CheckWord = always(
 struct CheckpointSizes;
 
 fn judge(host: usize, (pages, memory): (u64, u64), reason: &str) -> Result<(), Finding> {
-    let (least, most) = (memory * 3 / 4, memory * 9 / 10);
+    let least = memory * 3 / 4;
+    let most = memory * 9 / 10;
     let asked = reason == "too many dirty pages";
     if pages <= most && (pages >= least || !asked) {
         return Ok(());
@@ -48,7 +49,8 @@ mod tests {
 
     #[test]
     fn only_time_begins_a_small_checkpoint() {
-        let (asked, memory) = ("too many dirty pages", 130_048);
+        let asked = "too many dirty pages";
+        let memory = 130_048;
         judge(0, (97_536, memory), asked).unwrap();
         judge(0, (117_043, memory), asked).unwrap();
         judge(0, (10, memory), "timeout").unwrap();

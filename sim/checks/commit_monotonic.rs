@@ -43,7 +43,8 @@ impl CommitMonotonic {
         let known = self.known.entry((group, commit.host)).or_insert(0);
         let before = std::mem::replace(known, index);
         if index < before {
-            let (name, group) = (node(commit.host), of_group(group));
+            let name = node(commit.host);
+            let group = of_group(group);
             let text =
                 format!("the commit index of {name}{group} went back from {before} to {index}");
             return Err(Finding::at(commit.host, text));

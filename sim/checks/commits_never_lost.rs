@@ -145,7 +145,8 @@ mod tests {
 
     #[test]
     fn who_asks_after_an_acknowledgement_has_to_hear_of_it() {
-        let (place, group): (Place, Arc<str>) = (Place::new("t", 0), "g".into());
+        let place: Place = Place::new("t", 0);
+        let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();
         let asks = GroupEvent::Asks { place: place.clone(), group: group.clone() };
         let found =
@@ -164,7 +165,8 @@ mod tests {
 
     #[test]
     fn what_was_never_heard_of_excuses_until_a_later_generation_has_committed() {
-        let (place, group): (Place, Arc<str>) = (Place::new("t", 0), "g".into());
+        let place: Place = Place::new("t", 0);
+        let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();
         let mut hears = |event: GroupEvent| check.judge(1, &event);
         let sent = |generation, offset| GroupEvent::Commits {

@@ -55,7 +55,9 @@ impl ConfigAgreed {
 
     fn states(&mut self, id: u32, host: usize, config: Config) -> Result<(), Finding> {
         let group = self.group(id);
-        let (name, of, index) = (node(host), of_group(id), config.index);
+        let name = node(host);
+        let of = of_group(id);
+        let index = config.index;
         if index > group.committed {
             let text = format!(
                 "{name} goes by the configuration{of} of entry {index}, and only {} is committed",

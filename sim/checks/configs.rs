@@ -26,7 +26,8 @@ fn holds(set: u64, host: usize) -> bool {
 
 fn majority(set: u64, counts: &impl Fn(usize) -> bool) -> bool {
     let all = (0..64).filter(|host| holds(set, *host));
-    let (mut size, mut counted) = (0, 0);
+    let mut size = 0;
+    let mut counted = 0;
     for host in all {
         size += 1;
         counted += usize::from(counts(host));

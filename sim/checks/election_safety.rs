@@ -27,7 +27,9 @@ impl ElectionSafety {
         if first == host {
             return Ok(());
         }
-        let (a, b, group) = (node(first), node(host), of_group(group));
+        let a = node(first);
+        let b = node(host);
+        let group = of_group(group);
         let text = format!("{a} and {b} both won term {term}{group}");
         Err(Finding { hosts: vec![first, host], text })
     }

@@ -111,7 +111,8 @@ impl Check for ElectionTimes {
     hears!(KERNEL, RAFT; no Appended, AppendAcked, Applied);
 
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        let (host, at) = (fact.host, fact.at);
+        let host = fact.host;
+        let at = fact.at;
         match fact.get() {
             Some(RaftEvent::Recovered { .. }) => self.recovered(at),
             Some(RaftEvent::Candidate { term, .. }) => {

@@ -46,7 +46,8 @@ struct Session {
 impl Session {
     fn does(&mut self, op: u64, done: Done) -> Result<(), String> {
         if let Some(first) = self.last.get(&op) {
-            let (index, who) = (first.index, node(first.host));
+            let index = first.index;
+            let who = node(first.host);
             return if index == done.index {
                 Ok(())
             } else {
@@ -82,7 +83,8 @@ impl ExactlyOnce {
     fn does(&mut self, session: u64, op: u64, done: Done) -> Result<(), Finding> {
         let judged = self.sessions.entry(session).or_default().does(op, done);
         judged.map_err(|why| {
-            let (who, index) = (node(done.host), done.index);
+            let who = node(done.host);
+            let index = done.index;
             let text = format!("{who} did op {op} of session {session} at index {index}, {why}");
             Finding::at(done.host, text)
         })

@@ -58,7 +58,8 @@ impl FsyncBeforeAck {
             return Ok(());
         }
         let Ack { group, index, to, .. } = ack;
-        let (name, group) = (node(host), of_group(*group));
+        let name = node(host);
+        let group = of_group(*group);
         let text = format!(
             "{name} acknowledged entry {index}{group} to n{to} while {missing} bytes of {file} \
              up to that entry were not durable"
@@ -73,7 +74,8 @@ impl Check for FsyncBeforeAck {
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::AppendAcked { group, index, to, wal_segment, wal_end, .. }) => {
-                let (segment, end) = (*wal_segment, *wal_end);
+                let segment = *wal_segment;
+                let end = *wal_end;
                 let ack = Ack { group: *group, index: *index, to: *to, segment, end };
                 self.acks(fact.host, &ack, |file| view.durable_len(fact.host, file))
             }

@@ -77,7 +77,9 @@ impl GoodputBack {
 
     /// `None` if there is nothing to compare.
     fn goodput(&self, instants: Instants) -> Option<Goodput> {
-        let (began, healed, ended) = (instants.load_began?, instants.healed?, instants.load_ended?);
+        let began = instants.load_began?;
+        let healed = instants.healed?;
+        let ended = instants.load_ended?;
         let span = (ended - healed) / 2;
         if self.calm < CALM_MIN || span == 0 {
             return None;

@@ -90,7 +90,8 @@ mod tests {
     fn grade(failures: u64, repeated: u64, seconds: u64) -> u64 {
         let mut check = GridHealth { repeated, ..GridHealth::default() };
         (0..failures).for_each(|_| check.note(&GridEvent::LeaseOutdated));
-        let (memory, reason) = (130_048, "timeout");
+        let memory = 130_048;
+        let reason = "timeout";
         check.note(&GridEvent::CheckpointStarted { pages: 97_536, memory, reason });
         check.note(&GridEvent::CheckpointFinished {
             pages: 97_536,

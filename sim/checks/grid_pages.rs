@@ -81,7 +81,8 @@ impl GridPages {
             let known = names.into_iter().zip(ends).filter_map(|(name, end)| Some((name, *end?)));
             out.extend(known.map(|(name, value)| Measure { name, value, unit }));
         };
-        let (nodes, done) = (self.nodes.values(), self.done.iter());
+        let nodes = self.nodes.values();
+        let done = self.done.iter();
         let checkpoints = &mut nodes.clone().map(|n| n.checkpoints);
         range(["checkpoints_min", "checkpoints_max"], Unit::Count, checkpoints);
         let flushes = &mut nodes.map(|n| n.flushes);

@@ -47,7 +47,9 @@ impl Records {
     fn are_at(&mut self, first: u64, len: u64, offset: u64) -> Result<(), String> {
         let put = self.offsets.put(Run { first, len, to: offset, tag: () });
         put.map_err(|clash| {
-            let (record, (_, one), (_, other)) = (clash.number, clash.was, clash.is);
+            let record = clash.number;
+            let (_, one) = clash.was;
+            let (_, other) = clash.is;
             format!("is there twice: record {record} at {one} and at {other}")
         })?;
         let [Some(run), before, after] = self.offsets.around(first) else { return Ok(()) };
@@ -99,7 +101,8 @@ impl IdempotentOnce {
                 }
             }
             RecordEvent::Read { client, first, count, offset, .. } if !partition.anew => {
-                let (records, offset) = (partition.clients.get_mut(client), u64::try_from(*offset));
+                let records = partition.clients.get_mut(client);
+                let offset = u64::try_from(*offset);
                 if let (Some(records), Ok(offset)) = (records, offset) {
                     let judged = records.are_at(*first, *count, offset);
                     return judged
@@ -152,17 +155,27 @@ mod tests {
     use crate::in_sync::tests::place;
 
     fn sent(client: u64, idempotent: bool) -> RecordEvent {
-        let (place, first, count, acks, since_ns) = (place(), 0, 100, -1, 0);
+        let place = place();
+        let first = 0;
+        let count = 100;
+        let acks = -1;
+        let since_ns = 0;
         RecordEvent::Sent { place, client, first, count, acks, idempotent, since_ns }
     }
 
     fn given_up(first: u64, count: u64) -> RecordEvent {
-        let (place, client, unknown, code, attempts) = (place(), 7, true, 0, 3);
+        let place = place();
+        let client = 7;
+        let unknown = true;
+        let code = 0;
+        let attempts = 3;
         RecordEvent::Failed { place, client, first, count, unknown, code, attempts }
     }
 
     fn read(client: u64, first: u64, count: u64, offset: i64) -> RecordEvent {
-        let (place, watermark, back) = (place(), 0, false);
+        let place = place();
+        let watermark = 0;
+        let back = false;
         RecordEvent::Read { place, client, first, count, offset, watermark, back }
     }
 

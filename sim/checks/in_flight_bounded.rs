@@ -36,7 +36,8 @@ impl InFlightBounded {
     fn judge(&self, fact: &Fact<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::QueueGrew { to, bytes, .. }) if *bytes > self.most.0 => {
-                let (name, most) = (node(fact.host), show_size(self.most));
+                let name = node(fact.host);
+                let most = show_size(self.most);
                 let text = format!("{bytes} bytes wait in {name} for n{to}; {most} may");
                 Err(Finding::at(fact.host, text))
             }

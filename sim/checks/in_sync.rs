@@ -122,7 +122,8 @@ pub(crate) mod tests {
 
     /// A leader counts with others; it knows the ends of their logs, by broker.
     pub(crate) fn changed(epoch: i32, ends: &[(i32, i64)], watermark: i64) -> BrokerEvent {
-        let (isr, ends) = (ends.iter().map(|(broker, _)| *broker).collect(), ends.to_vec());
+        let isr = ends.iter().map(|(broker, _)| *broker).collect();
+        let ends = ends.to_vec();
         BrokerEvent::IsrChanged { place: place(), epoch, isr, ends, watermark }
     }
 
@@ -148,7 +149,10 @@ pub(crate) mod tests {
 
     /// A batch is appended.
     pub(crate) fn appended(epoch: i32, first: i64, last: i64, crc: u32) -> BrokerEvent {
-        let (producer, producer_epoch, sequence, leads) = (-1, -1, -1, true);
+        let producer = -1;
+        let producer_epoch = -1;
+        let sequence = -1;
+        let leads = true;
         let place = place();
         BrokerEvent::Appended {
             place,
@@ -175,7 +179,9 @@ pub(crate) mod tests {
 
     /// A produce request is answered.
     pub(crate) fn acked(epoch: i32, last: i64, acks: i16) -> BrokerEvent {
-        let (isr, min_isr, repeated) = (2, 2, false);
+        let isr = 2;
+        let min_isr = 2;
+        let repeated = false;
         let place = place();
         BrokerEvent::Acked { place, epoch, first: last, last, acks, isr, min_isr, repeated }
     }
@@ -190,7 +196,8 @@ pub(crate) mod tests {
 
     #[test]
     fn who_lacks_what_is_asked_of_those_in_sync() {
-        let (ledger, t) = (ledger(), place());
+        let ledger = ledger();
+        let t = place();
         assert_eq!(ledger.lacks((&t, 0, 3), 10, |_| false), None);
         assert_eq!(ledger.lacks((&t, 0, 3), 11, |_| false), Some((2, 10)));
         assert_eq!(ledger.lacks((&t, 0, 3), 21, |_| false), Some((1, 20)));
@@ -200,7 +207,8 @@ pub(crate) mod tests {
 
     #[test]
     fn a_cut_and_a_restart_change_what_is_durable() {
-        let (mut ledger, t) = (ledger(), place());
+        let mut ledger = ledger();
+        let t = place();
         ledger.notes(1, &cut(15, 3));
         assert_eq!(ledger.durable(&t, 2), 10);
         ledger.notes(1, &cut(5, 3));
@@ -211,7 +219,8 @@ pub(crate) mod tests {
 
     #[test]
     fn what_was_before_a_new_beginning_does_not_count() {
-        let (mut ledger, t) = (ledger(), place());
+        let mut ledger = ledger();
+        let t = place();
         ledger.anew(&t, 4);
         assert_eq!(ledger.lacks((&t, 0, 3), 11, |_| false), None);
     }

@@ -252,8 +252,13 @@ mod tests {
     #[test]
     fn acks_of_all_need_so_many_in_sync() {
         let acked = |isr| {
-            let (place, epoch, first, last, acks) = (place(), 3, 0, 0, -1);
-            let (min_isr, repeated) = (2, false);
+            let place = place();
+            let epoch = 3;
+            let first = 0;
+            let last = 0;
+            let acks = -1;
+            let min_isr = 2;
+            let repeated = false;
             BrokerEvent::Acked { place, epoch, first, last, acks, isr, min_isr, repeated }
         };
         then(&[(0, acked(2))]).unwrap();
@@ -306,7 +311,8 @@ mod tests {
         let judge = |unclean| {
             let mut check = IsrRules { unclean, ..IsrRules::default() };
             check.judge(0, &begins(3, 0, &[1, 2]), |_| false).unwrap();
-            let (place, isr) = (place(), vec![3]);
+            let place = place();
+            let isr = vec![3];
             let begins = BrokerEvent::LeaderBegins { place, epoch: 4, end: 5, isr, unclean: true };
             check.judge(2, &begins, |_| false)
         };

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn what_a_leader_begins_with_is_no_change() {
-        let (two, three) = (begins(1, 0, &[1, 2]), begins(2, 0, &[1, 2, 3]));
+        let two = begins(1, 0, &[1, 2]);
+        let three = begins(2, 0, &[1, 2, 3]);
         let one = changed(2, &[(1, 0)], 0);
         let more = changed(2, &[(1, 0), (2, 0)], 0);
         for how in [Ordering::Less, Ordering::Greater] {

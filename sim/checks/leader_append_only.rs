@@ -47,7 +47,8 @@ impl LeaderAppendOnly {
                 let Some(reign) = self.reigns.get_mut(&key) else { return Ok(()) };
                 let Reign { term, last: had } = *reign;
                 if first != had + 1 {
-                    let (n, group) = (node(host), of_group(group));
+                    let n = node(host);
+                    let group = of_group(group);
                     let text = format!(
                         "{n} leads term {term}{group} with a log to {had} and writes {first} to {last}"
                     );
@@ -58,7 +59,8 @@ impl LeaderAppendOnly {
             RaftEvent::SnapshotInstalled { group, index, .. } => {
                 let beyond = self.reigns.get(&key).filter(|reign| index > reign.last);
                 let Some(Reign { term, .. }) = beyond else { return Ok(()) };
-                let (n, group) = (node(host), of_group(group));
+                let n = node(host);
+                let group = of_group(group);
                 let text = format!("{n} leads term {term}{group} and installs snapshot {index}");
                 return Err(Finding::at(host, text));
             }

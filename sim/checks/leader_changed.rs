@@ -32,7 +32,8 @@ mod tests {
     fn only_another_node_is_a_change() {
         let leads =
             |group| RaftEvent::Leader { group, term: 1, last_index: 0, last_term: 0, chain: 0 };
-        let (one, other) = (leads(0), leads(1));
+        let one = leads(0);
+        let other = leads(1);
         assert_eq!(count(sees(), &[(1, &one), (1, &one), (2, &other)]), 0);
         assert_eq!(count(sees(), &[(1, &one), (2, &other), (2, &one)]), 1);
     }

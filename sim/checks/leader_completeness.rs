@@ -48,7 +48,8 @@ struct LeaderCompleteness {
 }
 
 fn lacks(group: u32, (host, term): (usize, u64), what: &str, index: u64) -> Finding {
-    let (leader, group) = (node(host), of_group(group));
+    let leader = node(host);
+    let group = of_group(group);
     let text =
         format!("{leader}, the leader of term {term}{group}, {what} the committed entry {index}");
     Finding::at(host, text)

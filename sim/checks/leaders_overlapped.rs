@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn a_leader_that_has_not_ended_overlaps() {
-        let (one, two) = (begins(1, 0, &[1]), begins(2, 0, &[2]));
+        let one = begins(1, 0, &[1]);
+        let two = begins(2, 0, &[2]);
         let ends = BrokerEvent::LeaderEnds { place: place(), epoch: 1 };
         let dies = KernelEvent::Crashed { tasks: 1 };
         assert_eq!(count(sees(), &[(0, &one), (1, &two), (0, &ends)]), 1);

@@ -61,7 +61,8 @@ impl Leases {
             return None;
         }
         if let Some(GridEvent::LeaseHeld { partition, token, until_ns }) = fact.get() {
-            let (group, boot) = (PARTITIONS + partition, fact.boot);
+            let group = PARTITIONS + partition;
+            let boot = fact.boot;
             let lease = Lease { term: *token, boot, until_ns: *until_ns };
             self.stated.insert((group, fact.host), lease);
             return Some(group);
@@ -70,7 +71,8 @@ impl Leases {
         let key = (event.group(), fact.host);
         match event {
             RaftEvent::LeaseHeld { term, until_ns, .. } => {
-                let (term, until_ns) = (*term, *until_ns);
+                let term = *term;
+                let until_ns = *until_ns;
                 self.stated.insert(key, Lease { term, boot: fact.boot, until_ns });
             }
             RaftEvent::LeaseEnded { term, .. } => self.end(key, term + 1),
@@ -163,7 +165,9 @@ impl<F: Fn(usize, &Lease) -> Time> Moment<F> {
             ),
             None => "that it did not hold".to_string(),
         };
-        let (name, group, now) = (node(self.host), of_group(self.group), millis(self.now));
+        let name = node(self.host);
+        let group = of_group(self.group);
+        let now = millis(self.now);
         let text = format!("{name} admitted {reads} reads{group} at {now} ms under a lease {why}");
         Err(Finding::at(self.host, text))
     }
@@ -292,12 +296,11 @@ mod tests {
 
     #[test]
     fn what_ends_a_lease() {
-        let (follows, gives_up) = (
-            RaftEvent::Follower { group: 1, term: 4, leader: 0 },
-            RaftEvent::LeaseEnded { group: 1, term: 4 },
-        );
+        let follows = RaftEvent::Follower { group: 1, term: 4, leader: 0 };
+        let gives_up = RaftEvent::LeaseEnded { group: 1, term: 4 };
         let stands = RaftEvent::Candidate { group: 1, term: 5 };
-        let (crash, pause) = (KernelEvent::Crashed { tasks: 1 }, KernelEvent::Paused);
+        let crash = KernelEvent::Crashed { tasks: 1 };
+        let pause = KernelEvent::Paused;
         let exit = KernelEvent::Exited { error: None };
         let ends: [&dyn Event; 5] = [&follows, &gives_up, &stands, &crash, &exit];
         for end in ends {

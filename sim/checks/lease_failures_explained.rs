@@ -96,7 +96,8 @@ impl LeaseFailuresExplained {
     fn judged(&self) -> Vec<Ask> {
         let mut asks = self.asks.clone();
         asks.sort_by_key(|ask| ask.from);
-        let (mut end, mut start) = (0, 0);
+        let mut end = 0;
+        let mut start = 0;
         let mut judged = Vec::new();
         while start < asks.len() {
             let before = end;
@@ -123,7 +124,8 @@ impl LeaseFailuresExplained {
         let looks = |every: Time| -> u64 {
             stalls.iter().map(|(ns, count)| (ns / every + 1).saturating_sub(*count)).sum()
         };
-        let (least, most) = (looks(self.look_ns + self.look_ns / 20), looks(self.look_ns));
+        let least = looks(self.look_ns + self.look_ns / 20);
+        let most = looks(self.look_ns);
         if (least..=most).contains(&failed) {
             return Ok(());
         }

@@ -330,7 +330,8 @@ mod tests {
 
     #[test]
     fn sightings_count_until_the_blackout() {
-        let (seen_one, other) = (KernelEvent::Paused, KernelEvent::StopAsked);
+        let seen_one = KernelEvent::Paused;
+        let other = KernelEvent::StopAsked;
         let dark = KernelEvent::Phase { name: "blackout" };
         let sees = |fact: &Fact<'_>| matches!(fact.get(), Some(KernelEvent::Paused));
         assert_eq!(count(sees, &[(0, &seen_one), (1, &other), (2, &seen_one)]), 2);

@@ -89,8 +89,10 @@ impl Linearizable {
     }
 
     fn invoked(&mut self, by: (usize, u64), kind: &'static str, key: &str, value: u64) {
-        let (call, key) = (self.at, self.key(key));
-        let (expects, found) = (None, Vec::new());
+        let call = self.at;
+        let key = self.key(key);
+        let expects = None;
+        let found = Vec::new();
         self.open.entry(by).or_insert(Open { kind, key, value, call, expects, found });
     }
 
@@ -239,7 +241,8 @@ impl Check for Linearizable {
                 self.returned((fact.host, *op), *end, *version);
             }
             ClientEvent::ReadBack { key, found, .. } => {
-                let (call, ret) = (self.dark, Some(self.at));
+                let call = self.dark;
+                let ret = Some(self.at);
                 let key = self.key(key);
                 self.reads(key, *found, (fact.host, 0), call, ret);
             }

@@ -91,7 +91,9 @@ impl LogMatching {
         match known {
             Some(known) if known.chain == mark.chain => Ok(()),
             Some(known) => {
-                let (a, b, term) = (node(known.host), node(mark.host), mark.term);
+                let a = node(known.host);
+                let b = node(mark.host);
+                let term = mark.term;
                 let group = of_group(group);
                 let text =
                     format!("the logs of {a} and {b} differ up to {index}, term {term}{group}");

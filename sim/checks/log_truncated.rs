@@ -27,7 +27,8 @@ mod tests {
 
     #[test]
     fn a_cut_counts_and_a_lost_tail_does_not() {
-        let (cut, opened) = (cut(4, 2), opened(4));
+        let cut = cut(4, 2);
+        let opened = opened(4);
         assert_eq!(count(sees, &[(0, &opened)]), 0);
         assert_eq!(count(sees, &[(0, &cut), (1, &cut)]), 2);
     }

@@ -43,7 +43,9 @@ mod tests {
 
     #[test]
     fn only_who_leaves_a_joint_configuration_has_gone_through_with_it() {
-        let (boot, enters, leaves) = (goes_by(0, 0), goes_by(4, 0b1), goes_by(5, 0));
+        let boot = goes_by(0, 0);
+        let enters = goes_by(4, 0b1);
+        let leaves = goes_by(5, 0);
         assert_eq!(count(sees(), &[(0, &boot), (0, &enters), (1, &leaves)]), 0);
         assert_eq!(count(sees(), &[(0, &boot), (0, &enters), (0, &leaves), (0, &leaves)]), 1);
     }

@@ -82,7 +82,8 @@ mod tests {
 
     /// Facts: (ms, host, event).
     fn judge(facts: &[(u64, usize, &dyn Event)], disturbed: bool) -> Result<(), Finding> {
-        let (leadership, dark) = (Leadership::default(), false);
+        let leadership = Leadership::default();
+        let dark = false;
         let excuse = Excuse::new(1_000_000_000);
         let mut check = NoNeedlessElection { leadership, excuse, dark };
         facts.iter().try_for_each(|(at, host, event)| {
@@ -111,7 +112,8 @@ mod tests {
     fn the_first_election_and_those_of_failures_are_not_needless() {
         judge(&[(3_000, 1, &STANDS)], false).unwrap();
         judge(&[(200, 0, &LEADS), (3_000, 1, &STANDS)], true).unwrap();
-        let (pause, resume) = (KernelEvent::Paused, KernelEvent::Resumed { ns: 1 });
+        let pause = KernelEvent::Paused;
+        let resume = KernelEvent::Resumed { ns: 1 };
         let soon: [(u64, usize, &dyn Event); 4] =
             [(200, 0, &LEADS), (2_000, 2, &pause), (2_500, 2, &resume), (3_500, 1, &STANDS)];
         judge(&soon, false).unwrap();

@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn what_nobody_has_done_with_is_not_committed() {
-        let (place, group): (Place, Arc<str>) = (Place::new("t", 0), "g".into());
+        let place: Place = Place::new("t", 0);
+        let group: Arc<str> = "g".into();
         let mut check = NoneSkipped::default();
         let done = |first, end| GroupEvent::Consumed {
             place: place.clone(),

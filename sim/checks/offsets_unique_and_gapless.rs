@@ -85,7 +85,9 @@ impl Offsets {
         let run = Run { first: offset, len: count, to: first, tag: client };
         self.records.put(run).map_err(|clash| {
             let show = |(client, record): (u64, u64)| format!("record {record} of client {client}");
-            let (at, was, is) = (clash.number, show(clash.was), show(clash.is));
+            let at = clash.number;
+            let was = show(clash.was);
+            let is = show(clash.is);
             format!("offset {at} is that of {is}; it was that of {was}")
         })
     }
@@ -103,7 +105,8 @@ impl Offsets {
             }
             RecordEvent::ReadAll { start, end, .. } => {
                 let read = self.back.remove(&host).unwrap_or_default();
-                let (start, end) = ((*start).max(0) as u64, (*end).max(0) as u64);
+                let start = (*start).max(0) as u64;
+                let end = (*end).max(0) as u64;
                 match read.missing(start, end.saturating_sub(start)) {
                     Some(at) => Err(format!("offset {at} of {start}..{end} has no record")),
                     None => Ok(()),
@@ -181,7 +184,8 @@ mod tests {
     }
 
     fn read(client: u64, first: u64, count: u64, offset: i64, back: bool) -> RecordEvent {
-        let (place, watermark) = (place(), 100);
+        let place = place();
+        let watermark = 100;
         RecordEvent::Read { place, client, first, count, offset, watermark, back }
     }
 

@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn what_was_sent_in_time_may_be_taken_and_nothing_after_that() {
-        let (place, group): (Place, Arc<str>) = (Place::new("t", 0), "g".into());
+        let place: Place = Place::new("t", 0);
+        let group: Arc<str> = "g".into();
         let mut check = Fenced::default();
         let joined = |generation| GroupEvent::Joined {
             group: group.clone(),

@@ -25,7 +25,9 @@ pub(crate) struct Done(std::collections::BTreeMap<i64, i64>);
 impl Done {
     /// These are done with; how many of them were before.
     pub(crate) fn add(&mut self, first: i64, end: i64) -> u64 {
-        let (mut from, mut to, mut again) = (first, end, 0);
+        let mut from = first;
+        let mut to = end;
+        let mut again = 0;
         while let Some((&known, &until)) = self.0.range(..=to).next_back()
             && until >= first
         {
@@ -105,7 +107,8 @@ mod tests {
     proptest! {
         #[test]
         fn ranges_count_as_their_offsets_do(ranges in prop::collection::vec((0..60i64, 1..9i64), 0..40)) {
-            let (mut done, mut known) = (Done::default(), std::collections::BTreeSet::new());
+            let mut done = Done::default();
+            let mut known = std::collections::BTreeSet::new();
             for (first, count) in ranges {
                 let before = (first..first + count).filter(|at| !known.insert(*at)).count();
                 prop_assert_eq!(done.add(first, first + count), before as u64);

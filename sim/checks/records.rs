@@ -63,7 +63,8 @@ fn all(flow: &Flow, submitted: u64, now: Time) -> Vec<Measure> {
     }
     let mut sorted = flow.acked.clone();
     sorted.sort_unstable();
-    let (acked, failed) = (flow.records_acked, flow.records_failed);
+    let acked = flow.records_acked;
+    let failed = flow.records_failed;
     let one = |name, value, unit| Measure { name, value, unit };
     let mut out = vec![
         one("records_acked", acked, Unit::Count),

@@ -90,7 +90,8 @@ impl RecoverableOrRefuse {
     fn recovers(&self, group: u32, host: usize, found: Found) -> Result<(), Finding> {
         let promised = self.promised.get(&(group, host)).copied().unwrap_or_default();
         let Some(missing) = promised.missing(found) else { return Ok(()) };
-        let (name, group) = (node(host), of_group(group));
+        let name = node(host);
+        let group = of_group(group);
         let text =
             format!("{name}{group} started from a damaged disk as if it were whole: {missing}");
         Err(Finding::at(host, text))

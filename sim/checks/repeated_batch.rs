@@ -27,8 +27,14 @@ mod tests {
 
     #[test]
     fn a_repetition_counts_and_the_first_time_does_not() {
-        let (place, epoch, first, last, acks) = (place(), 1, 4, 4, -1);
-        let (isr, min_isr, repeated) = (2, 2, true);
+        let place = place();
+        let epoch = 1;
+        let first = 4;
+        let last = 4;
+        let acks = -1;
+        let isr = 2;
+        let min_isr = 2;
+        let repeated = true;
         let again = BrokerEvent::Acked { place, epoch, first, last, acks, isr, min_isr, repeated };
         let once = acked(1, 4, -1);
         assert_eq!(count(sees, &[(0, &once), (0, &again), (1, &again)]), 2);

@@ -60,7 +60,8 @@ impl Check for ReplacedStaysGone {
                 let back =
                     |gone: &Gone| sound && gone.acknowledged && gone.end == (last, last_term);
                 if let Some(Gone { first, term, .. }) = self.0.remove(&key).filter(back) {
-                    let (who, group) = (node(fact.host), of_group(group));
+                    let who = node(fact.host);
+                    let group = of_group(group);
                     let text = format!(
                         "{who} boots with a log to {last} of term {last_term}, which it had given up \
                          from {first} on in term {term}{group}"

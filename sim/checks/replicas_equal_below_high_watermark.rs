@@ -96,7 +96,8 @@ impl Logs {
         let shown = self.shown.entry(epoch).or_default();
         *shown = (*shown).max(end);
         let log = self.hosts.entry(host).or_default();
-        let (own, known) = (log.before(end), self.committed.before(end));
+        let own = log.before(end);
+        let known = self.committed.before(end);
         let both = own.min(known);
         if log.at(both) != self.committed.at(both) {
             let pairs = log.0.iter().zip(&self.committed.0);

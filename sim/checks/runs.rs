@@ -67,11 +67,13 @@ impl<T: Copy + Eq> Runs<T> {
         if run.len == 0 {
             return Ok(());
         }
-        let (mut whole, mut end) = (run, run.end());
+        let mut whole = run;
+        let mut end = run.end();
         let mut joined = Vec::new();
         let from = self.runs.range(..run.first).next_back().map_or(run.first, |(first, _)| *first);
         for other in self.runs.range(from..=run.end()).map(|(_, other)| *other) {
-            let (low, high) = (run.first.max(other.first), run.end().min(other.end()));
+            let low = run.first.max(other.first);
+            let high = run.end().min(other.end());
             // Counted on from where the other begins, both would map a number to the same image.
             let one = other.to.wrapping_sub(other.first) == run.to.wrapping_sub(run.first)
                 && other.tag == run.tag;

@@ -25,7 +25,8 @@ mod tests {
     fn what_a_peer_sent_counts_and_an_own_snapshot_does_not() {
         let installed =
             RaftEvent::SnapshotInstalled { group: 0, index: 9, term: 2, chain: 7, state_hash: 5 };
-        let (took_ns, serialized_ns) = (5, 4);
+        let took_ns = 5;
+        let serialized_ns = 4;
         let own =
             RaftEvent::SnapshotFinished { group: 0, index: 9, bytes: 1, took_ns, serialized_ns };
         assert_eq!(count(sees, &[(0, &own)]), 0);

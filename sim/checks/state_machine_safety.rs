@@ -48,7 +48,8 @@ impl StateMachineSafety {
         let known = self.applied.entry((group, state.host)).or_insert(0);
         let before = std::mem::replace(known, last);
         if first != before + 1 {
-            let (name, group) = (node(state.host), of_group(group));
+            let name = node(state.host);
+            let group = of_group(group);
             let text = format!("{name}{group} applied {first} to {last} upon {before}");
             return Err(Finding::at(state.host, text));
         }
@@ -70,7 +71,9 @@ impl StateMachineSafety {
         } else {
             return Ok(());
         };
-        let (a, b, group) = (node(first.host), node(state.host), of_group(group));
+        let a = node(first.host);
+        let b = node(state.host);
+        let group = of_group(group);
         let text = format!("{a} and {b}{group} applied {what} (to {index})");
         Err(Finding { hosts: vec![first.host, state.host], text })
     }

@@ -61,8 +61,8 @@ impl Streams {
 
     /// In thousandths; steps without any count.
     fn unevenness(&self) -> Option<u64> {
-        let (first, last) =
-            (self.completions.first_key_value()?.0, self.completions.last_key_value()?.0);
+        let first = self.completions.first_key_value()?.0;
+        let last = self.completions.last_key_value()?.0;
         let steps = (last - first + 1) as f64;
         let sum = self.completions.values().map(|n| *n as f64).sum::<f64>();
         let squares = self.completions.values().map(|n| (*n as f64).powi(2)).sum::<f64>();
@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn evenness_is_seen_by_tenths_of_a_second() {
-        let (mut even, mut rough) = (Streams::default(), Streams::default());
+        let mut even = Streams::default();
+        let mut rough = Streams::default();
         for step in 0..10 {
             even.note(step * STEP + 5, &over(100));
             rough.note(step / 5 * 5 * STEP, &over(100));

@@ -23,7 +23,8 @@ mod tests {
     #[test]
     fn only_bytes_that_are_gone_count() {
         let of = |lost| KernelEvent::PowerLost { unsynced: 9, lost, names: 0 };
-        let (kept, lost) = (of(0), of(1));
+        let kept = of(0);
+        let lost = of(1);
         assert_eq!(count(sees, &[(0, &KernelEvent::Crashed { tasks: 3 }), (0, &kept)]), 0);
         assert_eq!(count(sees, &[(0, &lost), (0, &kept), (0, &lost)]), 2);
     }

@@ -28,7 +28,8 @@ mod tests {
 
     #[test]
     fn an_unclean_leader_counts_and_a_clean_one_does_not() {
-        let (place, isr) = (place(), vec![1]);
+        let place = place();
+        let isr = vec![1];
         let unclean = BrokerEvent::LeaderBegins { place, epoch: 2, end: 0, isr, unclean: true };
         let clean = begins(3, 0, &[1]);
         assert_eq!(count(sees, &[(0, &clean), (0, &unclean)]), 1);

@@ -44,7 +44,8 @@ impl WaitersBounded {
         if count <= self.most {
             return Ok(());
         }
-        let (name, most) = (node(fact.host), self.most);
+        let name = node(fact.host);
+        let most = self.most;
         Err(Finding::at(fact.host, format!("{name} has {count} {what}; it may have {most}")))
     }
 }

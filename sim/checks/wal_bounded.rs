@@ -38,7 +38,8 @@ impl WalBounded {
         if over == 0 {
             return Ok(());
         }
-        let (name, most) = (node(host), show_size(self.most));
+        let name = node(host);
+        let most = show_size(self.most);
         let text = format!(
             "the log files of {name} take {bytes} bytes, {over} more than the {most} that they may"
         );

@@ -7,7 +7,8 @@ use table::{Figures, HEAD, change, line};
 
 #[test]
 fn more_than_three_percent_are_a_line() {
-    let (time, instructions) = (std::time::Duration::from_millis(5), Some(200_000_000));
+    let time = std::time::Duration::from_millis(5);
+    let instructions = Some(200_000_000);
     let row = line("swarm", "30 ms", &Figures { time, instructions, counts: [1000, 0, 50_000] });
     assert_eq!(row, "| swarm | 5.00ms | 30 ms | 200000 | 200000 | - | 4000 |");
     let kept = format!("{HEAD}\r\n{row}\r\n");

@@ -102,7 +102,8 @@ fn the_cause_of_a_forgotten_vote_is_the_power_loss() {
         seen["knee"].as_array().expect("a knee").iter().flat_map(Value::as_u64).collect();
     let ladder = seen["ladder"].as_array().expect("a ladder");
     let share = |r: &Value| r["share"].as_f64().expect("a share");
-    let (first, last) = (share(&ladder[0]), share(ladder.last().expect("rungs")));
+    let first = share(&ladder[0]);
+    let last = share(ladder.last().expect("rungs"));
     assert!(first < 0.5 && last > 0.9, "from {first} to {last}");
     let dir = program::scratch("branches_cause");
     let plan = dir.join("plan.toml");
@@ -111,7 +112,8 @@ fn the_cause_of_a_forgotten_vote_is_the_power_loss() {
         plan.display()
     ));
     let fired = std::fs::read_to_string(&plan).expect("a plan");
-    let (mut inside, mut kind) = (Vec::new(), String::new());
+    let mut inside = Vec::new();
+    let mut kind = String::new();
     for line in fired.lines() {
         if let Some(word) = line.strip_prefix("kind = ") {
             kind = word.trim_matches('"').to_string();

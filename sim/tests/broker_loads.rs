@@ -49,7 +49,8 @@ fn a_plan_may_leave_batches_out() {
                 \n[[skip]]\nclient = 1\nops = [\"0..199\"]\n";
     fs::write(&plan, text).expect("a plan can be written");
     let some = passes(&format!("--plan {}", plan.display()));
-    let (some, all) = (measure(&some, "records_acked"), 2_000.0 * 4.0);
+    let some = measure(&some, "records_acked");
+    let all = 2_000.0 * 4.0;
     assert!((4_000.0..all - 200.0).contains(&some), "{some}");
 }
 

@@ -44,7 +44,8 @@ fn texts(problems: &[kernel::doc::Problem]) -> String {
 
 #[test]
 fn claims_are_sound_as_a_whole() {
-    let (all, library) = (all(), library());
+    let all = all();
+    let library = library();
     let problems = audit(&all, &library.document_names());
     assert!(problems.is_empty(), "\n{}", texts(&problems));
     for name in library.document_names() {
@@ -75,7 +76,8 @@ fn siblings_may_differ_only_in_what_the_report_varies() {
     let mut all = all();
     let pairs = siblings(&all);
     assert!(!pairs.is_empty() && pairs.iter().all(|p| !p.differences.is_empty()));
-    let (name, before) = (pairs[0].other.name.clone(), pairs[0].differences.len());
+    let name = pairs[0].other.name.clone();
+    let before = pairs[0].differences.len();
     let reports = library().document_names();
     let at = all.iter().position(|s| s.name == name).unwrap();
     // One that is `like` the other says itself where it differs; this one does not.
@@ -237,7 +239,8 @@ fn broken_claims_are_refused_with_place_and_way_out() {
     ];
     let dir = scratch("broken-claims");
     let sound = fs::read_to_string(root().join(CLAIMED)).unwrap();
-    let (mut sheet, mut wrong) = (String::new(), Vec::new());
+    let mut sheet = String::new();
+    let mut wrong = Vec::new();
     for (name, (old, new), says) in cases {
         assert!(sound.contains(old), "{name}: `{old}` is not in the sound file");
         let path = dir.join(format!("{name}.toml"));

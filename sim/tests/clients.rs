@@ -48,7 +48,8 @@ impl Lab {
             let quoted = lines.iter().map(|line| line.replace('\'', r"'\''"));
             quoted.map(|line| format!("printf '%s\\n' '{line}'\n")).collect()
         };
-        let (load, after) = (echo(load), echo(after));
+        let load = echo(load);
+        let after = echo(after);
         let script =
             format!("#!/bin/sh\nif [ $WAVETANK_PHASE = load ]; then :\n{load}else :\n{after}fi\n");
         self.file("client.sh", &script)
@@ -162,7 +163,8 @@ fn a_stale_read_fails_by_default_and_is_shown_in_the_clients_terms() {
 fn transactions_are_checked_at_the_chosen_level() {
     let lab = Lab::new("levels");
     let update = |from: &str, to: &str| format!(r#"[["r", "x", {from}], ["w", "x", {to}]]"#);
-    let (first, second) = (update("null", "1"), update("null", "2"));
+    let first = update("null", "1");
+    let second = update("null", "2");
     let lost_update = [
         event("invoke", 0, "txn", &first),
         event("invoke", 1, "txn", &second),
@@ -192,8 +194,8 @@ fn a_set_loses_an_element() {
 fn a_users_text_stays_text() {
     let lab = Lab::new("text");
     let key = r#""key": "a\n::error::x\u001b[2J""#;
-    let (write, read) =
-        (format!(r#"{{"f": "write", {key}, "in": 1}}"#), format!(r#"{{"f": "read", {key}}}"#));
+    let write = format!(r#"{{"f": "write", {key}, "in": 1}}"#);
+    let read = format!(r#"{{"f": "read", {key}}}"#);
     lab.client(&[&write], &[&read])
         .scenario(r#"sh -c 'printf "\033[2J\r::error::y\n"; sleep 1000'"#, DURABLE);
     let said = lab.run("run test.toml --trace short");

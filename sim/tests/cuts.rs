@@ -62,7 +62,8 @@ fn a_load_goes_on_when_a_node_of_a_grid_is_back() {
         assert_eq!(told["verdict"], "pass", "{told}");
         told["measures"]["load_time"].as_f64().expect("a load")
     };
-    let (cut, calm) = (load(""), load(" --set fault.0.chance=0%"));
+    let cut = load("");
+    let calm = load(" --set fault.0.chance=0%");
     assert!(cut > CUT_MS && cut < CUT_MS + calm, "{cut} and {calm} ms");
 }
 

@@ -65,7 +65,8 @@ fn terms_split_as_often_as_the_closed_form_says() {
         let sets =
             [latency.as_str(), "cluster.config.election_timeout=1s..2s", "workload.0.lasts=3s"];
         let all = sweep("cold_start_elects", 800, &sets, "elections_split");
-        let (seeds, chance) = (all.len() as f64, split(5, 4, l));
+        let seeds = all.len() as f64;
+        let chance = split(5, 4, l);
         let found = all.iter().filter(|terms| **terms > 0.0).count() as f64;
         let error = (seeds * chance * (1.0 - chance)).sqrt();
         let off = (found - seeds * chance).abs();
@@ -105,7 +106,8 @@ fn a_refused_request_costs_less_where_it_restarts_no_timer() {
         let sets = ["cluster.config.logs=different", restarts.as_str()];
         mean(&sweep("cold_start_elects", 300, &sets, "election_won"))
     };
-    let (library, paper) = (won("new_term"), won("vote_granted"));
+    let library = won("new_term");
+    let paper = won("vote_granted");
     assert!(library > paper * 1.1, "{library} and {paper}");
 }
 
@@ -138,7 +140,8 @@ fn last_election(seed: u64, request: &str) -> [u64; 3] {
         lines.iter().find(|(_, words)| is(words)).map(|(at, _)| *at).expect("it happened")
     };
     let led = lines.iter().rfind(|(_, w)| w.get(1) == Some(&"leader")).expect("somebody led");
-    let (host, term) = (led.1[0], led.1.windows(2).find(|p| p[0] == "term").expect("a term")[1]);
+    let host = led.1[0];
+    let term = led.1.windows(2).find(|p| p[0] == "term").expect("a term")[1];
     let term = term.trim_end_matches(',');
     [of(None, &["follower"], term), of(Some(host), &["votes", host], term), led.0]
 }

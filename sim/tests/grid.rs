@@ -19,7 +19,8 @@ fn result(run: &Value) -> [&Value; 4] {
 #[test]
 fn rows_that_are_written_out_change_no_measure() {
     let run = |contents: &str| program::run(&format!("{SMALL} --set contents={contents}"));
-    let (derived, written) = (run("derived"), run("written"));
+    let derived = run("derived");
+    let written = run("written");
     assert_eq!(derived["verdict"], "pass", "{derived}");
     assert_eq!(derived["measures"]["rows_loaded"], 200_000.0);
     for busy in ["checkpoints_min", "page_replacements", "throttlings"] {
@@ -46,7 +47,8 @@ fn a_disk_that_is_too_small_loses_nothing() {
     assert_eq!(program::run(&line)["class"], "liveness");
     let trace = std::fs::read_to_string(&kept).expect("a trace");
     let count = |text: &str| trace.lines().filter(|line| line.contains(text)).count();
-    let (read, whole) = (count(" missing, "), count(" rows, 0 missing, 0 strange"));
+    let read = count(" missing, ");
+    let whole = count(" rows, 0 missing, 0 strange");
     let unread = count(" could not be read");
     assert!(trace.contains("gives up") && read == whole, "{whole} of {read} partitions");
     assert!(read > unread && read + unread == 10, "{read} partitions read, {unread} not");

@@ -181,7 +181,8 @@ fn groups_on_one_log_stay_apart_and_agree() {
     let registry = leak(registry());
     let scenario = Library::find(registry).load("sim/tests/groups.toml", &[]);
     let scenario = Arc::new(scenario.unwrap_or_else(|e| panic!("{e:?}")));
-    let (mut installed, mut reached) = (0, BTreeMap::<String, u64>::new());
+    let mut installed = 0;
+    let mut reached = BTreeMap::<String, u64>::new();
     for seed in 0..SEEDS {
         let outcome = run(&scenario, registry, &Options::seed(seed)).unwrap();
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);

@@ -86,7 +86,8 @@ fn says(outcome: &Outcome) -> String {
 
 #[test]
 fn what_a_check_does_not_hear_of_would_change_nothing() {
-    let (usual, asked) = (leak(tank::registry()), leak(registry()));
+    let usual = leak(tank::registry());
+    let asked = leak(registry());
     let load = |registry: &'static Registry, name: &str| {
         let found = Library::find(registry).load(name, &[]);
         Arc::new(found.unwrap_or_else(|problems| panic!("{name}: {problems:?}")))
@@ -115,7 +116,8 @@ fn what_a_check_does_not_hear_of_would_change_nothing() {
             ],
         ),
     ] {
-        let (one, other) = (load(usual, name), load(asked, name));
+        let one = load(usual, name);
+        let other = load(asked, name);
         for plant in plants {
             for seed in 0..seeds {
                 let plants = if plant.is_empty() { vec![] } else { vec![plant.to_string()] };

@@ -68,14 +68,16 @@ fn forge(out: &Path) -> u64 {
     let line = line.to_string();
     let mut digest = Digest::default();
     digest.add(|b| b.extend_from_slice(line.as_bytes()));
-    let (open, sum) = (line.strip_suffix('}').unwrap(), &digest.hex()[..16]);
+    let open = line.strip_suffix('}').unwrap();
+    let sum = &digest.hex()[..16];
     fs::write(&path, format!("{open},\"sum\":\"{sum}\"}}\n{rest}")).unwrap();
     serde_json::from_str::<Value>(&line).unwrap()["seed"].as_u64().unwrap()
 }
 
 #[test]
 fn an_interrupted_sweep_tells_what_was_finished_and_is_continued() {
-    let (broken_off, whole) = (scratch("interrupt"), scratch("interrupt-whole"));
+    let broken_off = scratch("interrupt");
+    let whole = scratch("interrupt-whole");
     let output = interrupted(&broken_off, "-INT");
     assert_eq!(output.status.code(), Some(130), "{output:?}");
     let (before, summary) = read(&output);

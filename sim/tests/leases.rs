@@ -215,7 +215,8 @@ fn a_stop_in_calm_weather_loses_nothing() {
     for seed in 0..SEEDS {
         let outcome = run(&scenario, registry, &Options::seed(seed)).unwrap();
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);
-        let (here, ok) = (count(&outcome, "stops"), count(&outcome, "ok_at_stop"));
+        let here = count(&outcome, "stops");
+        let ok = count(&outcome, "ok_at_stop");
         assert_eq!(ok, here * AT_ONCE, "seed {seed}, of {here} stops");
         stops += here;
     }

@@ -81,8 +81,8 @@ fn a_fault_follows_from_a_measure_when_that_holds_and_not_before() {
     let path = scenario("slow", "", &format!("{crash}{stall}"));
     replays(&path);
     let plan = fs::read_to_string(format!("{path}.plan.toml")).unwrap();
-    let (stall, crash) =
-        (plan.find("disk_stall").unwrap(), plan.find("\"crash\"").expect("it struck"));
+    let stall = plan.find("disk_stall").unwrap();
+    let crash = plan.find("\"crash\"").expect("it struck");
     assert!(stall < crash, "{plan}");
 }
 
@@ -98,8 +98,8 @@ fn a_cut_that_lasts_into_a_branch_heals_what_it_cut() {
             let page = String::from_utf8(wavetank(&words).stdout).unwrap();
             // The story above it has some of its lines again.
             let whole = &page[page.find("digest").unwrap()..];
-            let (cut, healed) =
-                (whole.matches("no longer reaches").count(), whole.matches(" reaches n").count());
+            let cut = whole.matches("no longer reaches").count();
+            let healed = whole.matches(" reaches n").count();
             assert!(cut > 0 && healed == 2 * cut, "{kind}: {cut} cuts among {healed} lines");
         }
     }
@@ -143,7 +143,8 @@ fn a_run_starts_with_keys_that_nobody_wrote() {
             format!("snapshot_every = 100\nstarts_with = {keys}\nstarts_with_value = '10KB'");
         run(&scenario(name, &config, ""))
     };
-    let (empty, full) = (of("empty", 0), of("full", 2000));
+    let empty = of("empty", 0);
+    let full = of("full", 2000);
     assert_eq!(full["verdict"], "pass");
     assert!(measure(&full, "wal_bytes_max") < 2e6, "20 MB went through no log: {full}");
     assert!(measure(&full, "snapshot_max") > 5.0 * measure(&empty, "snapshot_max"), "{full}");
@@ -152,7 +153,8 @@ fn a_run_starts_with_keys_that_nobody_wrote() {
 #[test]
 fn a_load_that_comes_before_fills_the_log_and_is_not_measured() {
     let before = "[[workload]]\nkind = 'kv_write'\ncount = 1000\nvalue = '2KB'\nbefore = 'on'";
-    let (plain, long) = (run(&scenario("plain", "", "")), run(&scenario("before", "", before)));
+    let plain = run(&scenario("plain", "", ""));
+    let long = run(&scenario("before", "", before));
     assert_eq!(long["verdict"], "pass");
     assert!((measure(&long, "acks") - measure(&plain, "acks")).abs() < 20.0, "{long}");
     assert!(measure(&long, "wal_bytes_max") > measure(&plain, "wal_bytes_max") + 2e6, "{long}");

@@ -34,7 +34,8 @@ fn a_plan_replays_with_its_injected_bugs_and_settings() {
 
     let replay = "run sim/tests/mixed.toml --plan @/p.toml --format json";
     let (code, again, stderr) = wavetank(&dir, replay);
-    let (first, again) = (parsed(&first), parsed(&again));
+    let first = parsed(&first);
+    let again = parsed(&again);
     assert_eq!(
         (code, &again["violations"], &again["origin"]),
         (1, &first["violations"], &first["origin"])

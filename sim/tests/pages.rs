@@ -40,7 +40,8 @@ pub fn compare(command: &str, shown: &str, printed: &str) {
     fn lines(text: &str) -> Vec<&str> {
         text.trim_end().lines().map(|l| l.split("; digest ").next().unwrap_or(l)).collect()
     }
-    let (shown, printed) = (lines(shown), lines(printed));
+    let shown = lines(shown);
+    let printed = lines(printed);
     let mut rest = &printed[..];
     for (n, piece) in shown.split(|line| *line == "...").enumerate() {
         let most = if n == 0 { 0 } else { rest.len() };

@@ -44,8 +44,8 @@ fn listener() -> (Child, String) {
 #[test]
 fn a_disk_and_a_peer_become_a_machine_that_runs() {
     let (listener, peer) = listener();
-    let (dir, file) =
-        (scratch("probe-disk"), scratch("probe-out").join("mine.toml").display().to_string());
+    let dir = scratch("probe-disk");
+    let file = scratch("probe-out").join("mine.toml").display().to_string();
     let line = format!(
         "probe {} --peer {peer} --time 2s --bytes 2MB --value 50KB --out {file}",
         dir.display()
@@ -87,7 +87,8 @@ fn nothing_stays_after_a_signal_nor_for_long_after_a_kill() {
 
 #[test]
 fn a_signal_keeps_what_was_measured_even_of_a_peer_that_stalls_and_replaces_no_profile() {
-    let (dir, file) = (scratch("probe-short"), scratch("probe-short-out").join("mine.toml"));
+    let dir = scratch("probe-short");
+    let file = scratch("probe-short-out").join("mine.toml");
     let interrupted = || {
         let (listener, peer) = listener();
         let out = file.to_str().unwrap();
@@ -127,7 +128,8 @@ fn a_page_or_a_trace_replaces_its_own_kind_by_any_name_and_no_profile() {
 #[test]
 fn what_cannot_be_measured_is_refused_with_its_cause() {
     let folder = scratch("probe-wrong");
-    let (dir, mute) = (folder.to_str().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let dir = folder.to_str().unwrap();
+    let mute = TcpListener::bind("127.0.0.1:0").unwrap();
     refused(&["probe"], 64, "name a folder");
     refused(&["probe", dir, "--time", "10"], 64, "\"10s\"");
     refused(&["probe", dir, "--bytes", "900000GB"], 74, "no room");

@@ -98,9 +98,11 @@ pub fn golden(file: &str, text: &str) {
         return;
     }
     let known = fs::read_to_string(&path).unwrap_or_default();
-    let (mut ours, mut theirs) = (text.lines(), known.lines());
+    let mut ours = text.lines();
+    let mut theirs = known.lines();
     for line in 1.. {
-        let (now, then) = (ours.next(), theirs.next());
+        let now = ours.next();
+        let then = theirs.next();
         if now.is_none() && then.is_none() {
             return;
         }

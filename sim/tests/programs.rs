@@ -96,8 +96,8 @@ fn a_thread_that_waits_by_reading_memory_gives_way() {
 #[test]
 fn nothing_reaches_the_real_machine() {
     let folder = scratch("leaves_nothing");
-    let (file, port) =
-        (folder.join("written"), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let file = folder.join("written");
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let number = port.local_addr().unwrap().port();
     port.set_nonblocking(true).unwrap();
     let script = folder.join("script");

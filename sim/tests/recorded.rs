@@ -60,7 +60,10 @@ fn a_recorded_run_is_the_same_run() {
 
 #[test]
 fn a_message_ends_once_and_causes_only_what_its_reader_does_later() {
-    let (mut under_way, mut read, mut lost, mut caused) = (BTreeMap::new(), BTreeMap::new(), 0, 0);
+    let mut under_way = BTreeMap::new();
+    let mut read = BTreeMap::new();
+    let mut lost = 0;
+    let mut caused = 0;
     for event in &trace("causes", FAILING) {
         let args = &event["args"];
         let message = format!("message {}", args["message"]);
@@ -117,10 +120,12 @@ fn a_time_out_that_ran_out_during_a_stall_is_not_blamed_on_a_message() {
 fn a_long_run_stays_small_keeps_its_fault_and_counts_what_it_leaves_out() {
     let page = written("long", "run leader_crash --report");
     assert!((1_800_000..2_000_000).contains(&page.len()), "{}", page.len());
-    let (film, fault_ns) = (data(&page, "film"), data(&page, "run")["faults"][0]["at"].as_u64());
+    let film = data(&page, "film");
+    let fault_ns = data(&page, "run")["faults"][0]["at"].as_u64();
     let gaps =
         |reel: &Value| -> Vec<[u64; 3]> { serde_json::from_value(reel["gaps"].clone()).unwrap() };
-    let (fault_ns, detail) = (fault_ns.unwrap(), gaps(&film["reels"]["detail"]));
+    let fault_ns = fault_ns.unwrap();
+    let detail = gaps(&film["reels"]["detail"]);
     let far = |gap: &[u64; 3]| gap[1] + 100_000_000 < fault_ns || gap[0] > fault_ns + 100_000_000;
     assert!(!detail.is_empty() && detail.iter().all(far), "{fault_ns}: {detail:?}");
     assert!(gaps(&film["reels"]["roles"]).is_empty());

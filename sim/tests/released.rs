@@ -23,10 +23,13 @@ fn faults(path: &Path) -> Vec<String> {
 
 #[test]
 fn plans_replay_fault_by_fault() {
-    let (plan, again) = (sample("plan.toml"), scratch("released").join("again.toml"));
-    let (plan, kept) = (plan.display(), again.display());
+    let plan = sample("plan.toml");
+    let again = scratch("released").join("again.toml");
+    let plan = plan.display();
+    let kept = again.display();
     json(&format!("run swarm --plan {plan} --no-cure --keep-plan {kept}"));
-    let (expected, replayed) = (faults(&sample("plan.toml")), faults(&again));
+    let expected = faults(&sample("plan.toml"));
+    let replayed = faults(&again);
     assert!(expected.len() == 8 && replayed == expected, "{replayed:#?}");
     let kept = sample("kept.toml");
     let line = format!("run swarm --plan {} --plant candidate_votes_again", kept.display());
@@ -42,7 +45,8 @@ fn plans_replay_fault_by_fault() {
 #[test]
 fn a_sweep_is_summed_up_whole() {
     let dir = scratch("released-sweep");
-    let (old, new) = (dir.join("old"), dir.join("new"));
+    let old = dir.join("old");
+    let new = dir.join("new");
     fs::create_dir(&old).unwrap();
     for file in ["envelope.json", "results.jsonl"] {
         fs::copy(sample("sweep").join(file), old.join(file)).unwrap();

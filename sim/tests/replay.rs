@@ -29,7 +29,8 @@ fn sweep(scenario: &str, seeds: &str, jobs: u64) -> BTreeMap<u64, Value> {
 fn a_seed_has_one_digest_alone_again_and_in_sweeps() {
     let alone = run(&format!("{SHOWN} --seed 7"));
     assert_eq!(run(&format!("{SHOWN} --seed 7")), alone);
-    let (one, two) = (sweep(SHOWN, "0..10", 1), sweep(SHOWN, "0..10", 2));
+    let one = sweep(SHOWN, "0..10", 1);
+    let two = sweep(SHOWN, "0..10", 2);
     assert_eq!(one.len(), 10);
     assert_eq!(one, two);
     assert_eq!(one[&7], alone);
@@ -52,14 +53,17 @@ fn a_kept_plan_is_the_same_storm() {
     let mut hits = 0;
     // In 12, 83 and 140 one power loss hits several hosts at once.
     for seed in (0..8).chain([12, 83, 140]) {
-        let (kept, again) = (dir.join("kept.toml"), dir.join("again.toml"));
-        let (plan, keep) = (kept.display(), again.display());
+        let kept = dir.join("kept.toml");
+        let again = dir.join("again.toml");
+        let plan = kept.display();
+        let keep = again.display();
         let drawn = run(&format!("swarm --seed {seed} --keep-plan {plan}"));
         // A plan knows its seed.
         let typed = if seed == 83 { String::new() } else { format!("--seed {seed} ") };
         let replayed = run(&format!("swarm {typed}--plan {plan} --keep-plan {keep}"));
         let read = |path| fs::read_to_string(path).expect("a plan");
-        let (kept, again) = (read(kept), read(again));
+        let kept = read(kept);
+        let again = read(again);
         assert_eq!(again, kept, "seed {seed}: other faults, hosts, times or survivors");
         hits += kept.matches("[[fired]]").count();
         for key in ["seed", "verdict", "class", "violations", "measures", "digest"] {

@@ -178,7 +178,8 @@ fn seeds() -> String {
 }
 
 fn swarm(out: &Path, more: &[&str]) -> Command {
-    let (seeds, out) = (seeds(), out.display().to_string());
+    let seeds = seeds();
+    let out = out.display().to_string();
     let fixed = ["sweep", "swarm", "--seeds", &seeds, "--jobs", "2", "--out", &out];
     command(root(), &[&fixed[..], more].concat())
 }
@@ -225,7 +226,8 @@ fn until(child: &mut Child, mut holds: impl FnMut() -> bool) {
 
 /// Ends a sweep once it has done something more, in one of three ways. True if it was not over before.
 fn disturb(out: &Path, round: usize) -> bool {
-    let (before, pause) = (lines(out), Duration::from_millis(37 * (round as u64 % 7)));
+    let before = lines(out);
+    let pause = Duration::from_millis(37 * (round as u64 % 7));
     let mut sweep = swarm(out, &[]);
     let mut child = sweep.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts");
     until(&mut child, || lines(out) > before);

@@ -31,7 +31,8 @@ fn a_smaller_plan_fails_in_the_same_way() {
     let seed = failing("shrink-find", &format!("swarm --seeds 0..80 --plant {PLANT}"));
     let line = format!("swarm --seed {seed} --plant {PLANT} --runs 300");
     let one = shrunk(&format!("{line} --jobs 1"));
-    let (original, smallest) = (&one["original"], &one["smallest"]);
+    let original = &one["original"];
+    let smallest = &one["smallest"];
     let size = |of: &Value| of["faults"].as_u64().unwrap() + of["ops"].as_u64().unwrap();
     assert!(size(smallest) < size(original) / 2, "{one}");
     assert!(smallest["faults"].as_u64() <= original["faults"].as_u64(), "{one}");
@@ -198,7 +199,8 @@ fn a_plant_is_searched_for_in_twenty_ranges() {
     let number = |name: &str| plant[name].as_f64().unwrap();
     assert!(number("seeds_p50") >= 1.0 && number("seeds_p50") <= number("seeds_p95"));
     assert!(number("seeds_p95") <= 10.0 && plant["shrunk_faults"].is_null());
-    let (low, high) = (plant["rate_ci"][0].as_f64(), plant["rate_ci"][1].as_f64());
+    let low = plant["rate_ci"][0].as_f64();
+    let high = plant["rate_ci"][1].as_f64();
     assert!(low < Some(number("rate")) && Some(number("rate")) <= high, "{plant}");
     assert_eq!((&object["ranges"], &object["cut_short"]), (&20.into(), &false.into()));
 

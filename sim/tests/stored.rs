@@ -64,7 +64,9 @@ fn a_pattern_compresses_as_far_as_its_noise_lets_it() {
         let settings = format!("--set encoding=lz4 --set random_share={share}");
         measure(&calm(&settings), "log_ratio")
     };
-    let (none, little, much) = (ratio("0%"), ratio("0.7%"), ratio("25%"));
+    let none = ratio("0%");
+    let little = ratio("0.7%");
+    let much = ratio("25%");
     assert!(none > 150.0, "{none}");
     assert!((70.0..100.0).contains(&little), "{little}");
     assert!((3.0..5.0).contains(&much), "{much}");
@@ -89,7 +91,8 @@ fn fresh_buffers_are_allocated_for_each_value_and_pooled_ones_once() {
         let settings = format!("--set encoding=lz4 --set table=pages --set buffers={buffers}");
         measure(&calm(&settings), "allocated_bytes")
     };
-    let (pooled, fresh) = (allocated("pooled"), allocated("fresh"));
+    let pooled = allocated("pooled");
+    let fresh = allocated("fresh");
     assert!(pooled < 2e6, "one buffer of 1 MB: {pooled}");
     // A request, a decoded command and a document of 1 MB for each of 100 values; what is encoded is small.
     assert!((300e6..302e6).contains(&fresh), "a leader allocates three times for each: {fresh}");
@@ -114,7 +117,8 @@ fn a_client_that_tries_nothing_twice_counts_what_it_did_not_get_done() {
 fn the_loop_fills_batches_up_to_their_bounds() {
     let mean =
         |settings: &str| measure(&calm(&format!("--set writes=batched {settings}")), "batch_mean");
-    let (by_bytes, by_count) = (mean(""), mean("--set batch_count=2"));
+    let by_bytes = mean("");
+    let by_count = mean("--set batch_count=2");
     assert!((2.5..=4.0).contains(&by_bytes), "4 MiB hold four values of 1 MB: {by_bytes}");
     assert!((1.5..=2.0).contains(&by_count), "{by_count}");
 }

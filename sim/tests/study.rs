@@ -63,7 +63,8 @@ fn finished(out: &Path) -> usize {
 #[test]
 fn an_interrupted_study_goes_on_and_ends_the_same() {
     let small = ["--seeds", "0..6", "--format", "json", "--jobs", "1"];
-    let (broken_off, whole) = (scratch("study-broken"), scratch("study-whole"));
+    let broken_off = scratch("study-broken");
+    let whole = scratch("study-whole");
     for signal in ["-INT", "-KILL"] {
         let before = finished(&broken_off);
         let mut running = study(&broken_off, &small);
@@ -123,7 +124,8 @@ fn load(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), String>) {
 
 #[test]
 fn a_seed_brings_the_same_load_and_faults_to_every_cell() {
-    let ((plan, few), (other_plan, many)) = (load("100ms..200ms"), load("600ms..1200ms"));
+    let (plan, few) = load("100ms..200ms");
+    let (other_plan, many) = load("600ms..1200ms");
     assert!(plan.len() > 2, "{plan:?}");
     assert_eq!(plan, other_plan);
     let both = few.iter().filter(|(op, _)| many.contains_key(*op));

@@ -33,7 +33,8 @@ fn name(path: &Path) -> String {
 
 /// Files of tests need no more than a line.
 fn is_test(path: &Path) -> bool {
-    let (name, stem) = (name(path), path.file_stem().unwrap().to_string_lossy());
+    let name = name(path);
+    let stem = path.file_stem().unwrap().to_string_lossy();
     name.contains("/tests/") || stem.starts_with("tests_") || stem.ends_with("_tests")
 }
 
@@ -124,7 +125,8 @@ fn layers_import_downwards_only() {
     ];
     let mut broken = Vec::new();
     for path in files("rs") {
-        let (name, text) = (name(&path), fs::read_to_string(&path).unwrap());
+        let name = name(&path);
+        let text = fs::read_to_string(&path).unwrap();
         for (place, banned) in rules.iter().filter(|(place, _)| name.starts_with(place)) {
             for word in *banned {
                 let uses = [format!("use {word}::"), format!(" {word}::"), format!("({word}::")];

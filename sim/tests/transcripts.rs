@@ -73,7 +73,8 @@ fn the_first_scenario_of_the_manual_strikes_twice() {
         assert!(output.status.success(), "{output:?}");
         stdout(&output)
     };
-    let (whole, early) = (page(&[]), page(&["--set", "duration=10s"]));
+    let whole = page(&[]);
+    let early = page(&["--set", "duration=10s"]);
     assert!(whole.contains("2 faults injected") && !whole.contains("over after"), "{whole}");
     assert!(early.contains("for 60000.000 ms   over after "), "{early}");
 }

@@ -30,7 +30,8 @@ fn the_page_is_golden() {
 fn a_stall_that_is_to_be_survived_moves_the_answer_and_its_seed_shows_why() {
     let (code, said) = tuned("tune-stall", &["--for=etcd", "--survive=disk_stall 2500ms 4/month"]);
     assert_eq!(code, Some(0));
-    let (best, today) = (&said["recommended"], &said["today"]);
+    let best = &said["recommended"];
+    let today = &said["today"];
     assert!(best["settings"].as_str().unwrap().ends_with("--election-timeout=3000"), "{best}");
     // It outlasts any time-out that etcd draws by default.
     assert_eq!(today["needless_per_month"]["mean"], 4.0);
@@ -44,7 +45,8 @@ fn a_stall_that_is_to_be_survived_moves_the_answer_and_its_seed_shows_why() {
 fn an_election_counts_whoever_wins_it() {
     let now = "--now=heartbeat=40ms,election=200ms";
     let (_, said) = tuned("tune-again", &[now, "--survive=pause 1s on=each", "--seeds=14..20"]);
-    let (lost, again) = (&said["today"]["lost"]["pause_1"], &said["today"]["again"]);
+    let lost = &said["today"]["lost"]["pause_1"];
+    let again = &said["today"]["again"];
     assert_eq!(*lost, serde_json::json!([14, 15, 16, 17, 18, 19]));
     let line = again.as_str().unwrap().split_once(" run ").unwrap().1;
     let kept = |seed| run(&line.replace("--seed 14", &format!("--seed {seed}")));

@@ -198,7 +198,8 @@ pub fn faults(common: &str, lines: &str) -> String {
 pub type Asked = (u64, u64, u64);
 
 pub async fn talker(host: Host, told: Told<Asked>) -> std::io::Result<()> {
-    let (net, clock) = (host.net(), host.clock());
+    let net = host.net();
+    let clock = host.clock();
     if host.name() == "n2" {
         let listener = net.listen(&Addr("n2:1".into())).await?;
         loop {
@@ -249,7 +250,8 @@ pub async fn bears(host: Host, members: Members) -> std::io::Result<()> {
     }));
     let asks = host.clone();
     drop(host.thread("ask").spawn("ask", async move {
-        let (clock, disk) = (asks.clock(), asks.disk());
+        let clock = asks.clock();
+        let disk = asks.disk();
         for peer in members.all.iter().map(|m| m.name.clone()).cycle() {
             clock.sleep(ms(3)).await;
             let file = disk.open("data", OpenMode::CreateIfMissing).await.unwrap();

@@ -81,8 +81,11 @@ impl Chatter {
             let bytes = frame.to_bytes();
             let n = |at: usize| u64::from_le_bytes(bytes[8 * at..8 * at + 8].try_into().unwrap());
             let whole = bytes[..32] == bytes[32..];
-            let (dialled, number, sent) = (n(0), n(1), n(2));
-            let (at, to) = (self.micros(), self.me);
+            let dialled = n(0);
+            let number = n(1);
+            let sent = n(2);
+            let at = self.micros();
+            let to = self.me;
             let heard = Heard { at, sent, from, to, dialled, accepted, number, whole };
             self.story.lock().unwrap().push(heard);
             if self.talk.answers {

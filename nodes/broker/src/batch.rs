@@ -427,7 +427,8 @@ pub(crate) fn batches(
     if trust == Trust::Producer {
         return producers(bytes.to_bytes(), limits).map(|batch| vec![batch]);
     }
-    let (mut out, mut parts) = (Vec::new(), bytes.parts().cloned().collect::<VecDeque<_>>());
+    let mut out = Vec::new();
+    let mut parts = bytes.parts().cloned().collect::<VecDeque<_>>();
     // What a broker stored may be older than the limit of today.
     while let Some(form) = next_form(&mut parts)? {
         out.push(checked(form)?);

@@ -126,7 +126,8 @@ fn typical_line(out: &mut String, place: &Place) {
 }
 
 fn log_line(_: &Host, bytes: u64) -> Job {
-    let (lines, place) = (bytes / LINE, Place::new("bench-test", 1));
+    let lines = bytes / LINE;
+    let place = Place::new("bench-test", 1);
     let mut text = String::new();
     ready(move || {
         let mut written = 0;
@@ -140,7 +141,8 @@ fn log_line(_: &Host, bytes: u64) -> Job {
 }
 
 fn record_encode(_: &Host, bytes: u64) -> Job {
-    let (count, content) = (bytes / RECORD, noise(RECORD));
+    let count = bytes / RECORD;
+    let content = noise(RECORD);
     ready(move || {
         let room = count as usize * Builder::cost(0, content.len());
         let mut batch = Builder::new(Codec::None, room);
@@ -163,10 +165,13 @@ fn crc32c(_: &Host, bytes: u64) -> Job {
 /// Events as JSON, one after another.
 fn text(bytes: u64) -> Bytes {
     let words = ["click", "view", "purchase", "search", "login", "logout", "share", "rate"];
-    let (mut state, mut out) = (7, Vec::with_capacity(bytes as usize + 200));
+    let mut state = 7;
+    let mut out = Vec::with_capacity(bytes as usize + 200);
     while out.len() < bytes as usize {
         let mut draw = |below: u64| splitmix(&mut state) % below;
-        let (id, user, word) = (draw(1 << 40), draw(100_000), words[draw(8) as usize]);
+        let id = draw(1 << 40);
+        let user = draw(100_000);
+        let word = words[draw(8) as usize];
         let event = format!(
             "{{\"id\":\"{id:010x}\",\"user\":\"user-{user:05}\",\"kind\":\"{word}\",\"page\":\"/item/{}\",\
              \"at\":\"2026-01-01T00:{:02}:{:02}Z\",\"ms\":{}}}\n",
@@ -211,7 +216,8 @@ mod tests {
     #[test]
     fn contents_are_what_they_are_called() {
         let packed = |content: &Bytes| Codec::Lz4.pack(content).len() as f64;
-        let (text, noise) = (text(65_536), noise(65_536));
+        let text = text(65_536);
+        let noise = noise(65_536);
         assert_eq!((text.len(), noise.len()), (65_536, 65_536));
         assert!(packed(&text) < 0.5 * 65_536.0, "{}", packed(&text));
         assert!(packed(&noise) > 0.99 * 65_536.0, "{}", packed(&noise));

@@ -55,7 +55,9 @@ impl Channel {
         let (sender, receiver) = host.net().dial(addr, within, Style::Stream).await?.split();
         let waiting = Arc::new(Mutex::new(Waiting::default()));
         let task = thread.spawn("channel", read(receiver, waiting.clone()));
-        let (client, sender, reader) = (client.into(), Mutex::new(sender), Until(vec![task]));
+        let client = client.into();
+        let sender = Mutex::new(sender);
+        let reader = Until(vec![task]);
         Ok(Channel { inner: Arc::new(Inner { _reader: reader, client, sender, waiting }) })
     }
 

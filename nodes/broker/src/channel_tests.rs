@@ -135,7 +135,8 @@ fn with_the_connection_every_call_ends() {
 fn an_answer_that_makes_no_sense_fails_its_call_alone() {
     on(|host, addr| async move {
         let (channel, mut broker) = connected(&host, &addr).await;
-        let (first, second) = (call(&host, &channel), call(&host, &channel));
+        let first = call(&host, &channel);
+        let second = call(&host, &channel);
         let numbers = [broker.asked().await, broker.asked().await];
         // A list of 2^31 - 1 apis.
         let mut lie = numbers[0].to_be_bytes().to_vec();

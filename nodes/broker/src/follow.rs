@@ -121,7 +121,8 @@ impl Fetcher {
     async fn run(self: Arc<Fetcher>) {
         let Some(addr) = &self.addr else { return };
         let clock = self.common.host.clock();
-        let (shortest, longest) = (self.wait / 20, self.wait * 2);
+        let shortest = self.wait / 20;
+        let longest = self.wait * 2;
         let mut pause = shortest;
         loop {
             if self.list().is_empty() {

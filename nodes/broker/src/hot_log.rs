@@ -86,9 +86,12 @@ impl HotLog {
 
 /// One line.
 pub(crate) fn line(out: &mut String, at: Wall, step: u64, place: &Place, what: (i64, u64)) {
-    let (micros, seconds) = (at.0 / 1_000 % 1_000_000, at.0 / 1_000_000_000);
+    let micros = at.0 / 1_000 % 1_000_000;
+    let seconds = at.0 / 1_000_000_000;
     let (year, month, day) = at.date();
-    let (hour, minute, second) = (seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
+    let hour = seconds / 3_600 % 24;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     let word = STEPS[(step % STEPS.len() as u64) as usize];
     let Place { topic, partition } = place;
     let (offset, bytes) = what;

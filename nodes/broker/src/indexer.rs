@@ -96,7 +96,8 @@ impl Indexer {
         let now = inner.host.now();
         let new = || Waiting { since: now, records: 0, bytes: 0 };
         let waiting = topics.entry(topic.clone()).or_insert_with(new);
-        let (first, short) = (waiting.records == 0, waiting.records < BATCH);
+        let first = waiting.records == 0;
+        let short = waiting.records < BATCH;
         waiting.records += records;
         waiting.bytes += bytes;
         if first || (short && waiting.records >= BATCH) {
@@ -218,7 +219,8 @@ impl Inner {
 /// As many bytes as the inverted lists of a batch would have.
 fn lists(bytes: u64) -> Chunks {
     static ZEROES: [u8; 1 << 16] = [0; 1 << 16];
-    let (mut left, mut out) = (bytes as usize, Chunks::new());
+    let mut left = bytes as usize;
+    let mut out = Chunks::new();
     while left > 0 {
         let part = left.min(ZEROES.len());
         out.push(Bytes::from_static(&ZEROES[..part]));

@@ -265,7 +265,8 @@ impl Partition {
             Role::Nobody if same && said.leader < 0 => return effects,
             Role::Leader(_) => {
                 effects.lost = true;
-                let (place, epoch) = (self.place.clone(), self.epoch);
+                let place = self.place.clone();
+                let epoch = self.epoch;
                 effects.events.push(Event::LeaderEnds { place, epoch });
             }
             _ => {}
@@ -286,7 +287,8 @@ impl Partition {
         let mut effects = Effects::default();
         if self.leads() {
             effects.lost = true;
-            let (place, epoch) = (self.place.clone(), self.epoch);
+            let place = self.place.clone();
+            let epoch = self.epoch;
             effects.events.push(Event::LeaderEnds { place, epoch });
         }
         self.role = Role::Nobody;
@@ -294,7 +296,8 @@ impl Partition {
     }
 
     fn follow(&self, leader: i32, effects: &mut Effects) -> Role {
-        let (place, epoch) = (self.place.clone(), self.epoch);
+        let place = self.place.clone();
+        let epoch = self.epoch;
         effects.events.push(Event::FollowerBegins { place, epoch, leader });
         Role::Follower { leader }
     }
@@ -403,7 +406,8 @@ impl Partition {
     /// Asks that those be out of sync that have not had everything for too long.
     pub(crate) fn look(&mut self, now: Mono) -> Effects {
         let mut effects = Effects::default();
-        let (me, lag_max) = (self.rules.me, self.rules.lag_max);
+        let me = self.rules.me;
+        let lag_max = self.rules.lag_max;
         let Role::Leader(leading) = &mut self.role else { return effects };
         if leading.asked.is_some() {
             return effects;
@@ -425,7 +429,8 @@ impl Partition {
 
     fn ask(&mut self, isr: Vec<i32>, effects: &mut Effects) {
         let locally = self.rules.plants.isr_shrunk_locally;
-        let (place, epoch) = (self.place.clone(), self.epoch);
+        let place = self.place.clone();
+        let epoch = self.epoch;
         let Role::Leader(leading) = &mut self.role else { return };
         let shrinks = isr.len() < leading.isr.len();
         effects.events.push(Event::IsrAsked { place, epoch, isr: isr.clone() });

@@ -28,7 +28,8 @@ pub(super) fn said(
     partition_epoch: i32,
     isr: &[i32],
 ) -> PartitionState {
-    let (replicas, isr) = (ALL.to_vec(), isr.to_vec());
+    let replicas = ALL.to_vec();
+    let isr = isr.to_vec();
     let none = PartitionState::default();
     PartitionState { replicas, isr, leader, leader_epoch, partition_epoch, ..none }
 }
@@ -233,9 +234,15 @@ proptest! {
     #[test]
     fn watermark_keeps_to_the_in_sync_replicas(steps in steps()) {
         let mut partition = leader(ALL, 0);
-        let (mut isr, mut epoch, mut version) = (ALL.to_vec(), 5, 7);
-        let (mut end, mut durable, mut ends) = (0i64, 0i64, [0i64; 4]);
-        let (mut asked, mut shown, mut now) = (None::<Ask>, 0i64, 0u64);
+        let mut isr = ALL.to_vec();
+        let mut epoch = 5;
+        let mut version = 7;
+        let mut end = 0i64;
+        let mut durable = 0i64;
+        let mut ends = [0i64; 4];
+        let mut asked = None::<Ask>;
+        let mut shown = 0i64;
+        let mut now = 0u64;
         for step in steps {
             now += 3_000;
             let before = (partition.epoch(), partition.watermark());

@@ -102,7 +102,8 @@ impl Replica {
         let log = Log::open(&common.host, &place, own, (&common.hot, &common.recent), told).await?;
         let partition = Partition::new(place.clone(), common.rules, log.start());
         let state = Mutex::new(State { partition, waits: Waits::default() });
-        let (common, gate) = (common.clone(), RwLock::new(()));
+        let common = common.clone();
+        let gate = RwLock::new(());
         let limits = Mutex::new(Limits::of(own));
         let replica = Arc::new_cyclic(|me: &Weak<Replica>| {
             let me = me.clone();
@@ -290,7 +291,9 @@ impl Replica {
         state.partition.appended(end);
         let visible = state.partition.visible().unwrap_or(i64::MIN);
         state.waits.moved(self.offered(), visible);
-        let (first, last, repeated) = (appended.first, appended.last, appended.repeated);
+        let first = appended.first;
+        let last = appended.last;
+        let repeated = appended.repeated;
         Ok(Entered { epoch, first, last, repeated })
     }
 
@@ -312,8 +315,8 @@ impl Replica {
             }
             let others = state.partition.others();
             if !self.rules().register_after || until == Until::Durable || others.is_none() {
-                let (durable, replicated) =
-                    (state.partition.durable(), state.partition.replicated());
+                let durable = state.partition.durable();
+                let replicated = state.partition.replicated();
                 let name = state.waits.note(end, until, pending, part);
                 state.waits.reached(durable, replicated);
                 return Some(name);
@@ -322,7 +325,8 @@ impl Replica {
         };
         let until = Until::Heard { needed, in_sync: !self.rules().two_without_self };
         thread.run(Work { kind: "task_spawn", bytes: 0 }, || ()).await;
-        let (replica, pending) = (self.me.upgrade()?, pending.clone());
+        let replica = self.me.upgrade()?;
+        let pending = pending.clone();
         let note = async move {
             replica.state.lock().waits.note_exposed(name, until, &pending, part);
         };
@@ -500,7 +504,8 @@ impl Replica {
         self.log.truncate(end).await?;
         let mut state = self.state.lock();
         state.partition.cut(self.log.end());
-        let (place, epoch) = (self.place.clone(), state.partition.epoch());
+        let place = self.place.clone();
+        let epoch = state.partition.epoch();
         self.common.host.emit(Event::Truncated { place, end: self.log.end(), epoch });
         Ok(())
     }

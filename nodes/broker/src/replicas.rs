@@ -47,7 +47,9 @@ pub(crate) struct Replicas {
 impl Replicas {
     /// None yet.
     pub(crate) fn new(common: Arc<Common>, own: &Own) -> Replicas {
-        let (all, fetchers, followed) = (Mutex::default(), Mutex::default(), Notify::new());
+        let all = Mutex::default();
+        let fetchers = Mutex::default();
+        let followed = Notify::new();
         Replicas { common, own: own.clone(), all, fetchers, followed }
     }
 

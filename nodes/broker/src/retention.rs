@@ -59,7 +59,8 @@ impl Retention {
 }
 
 async fn look(common: Arc<Common>) {
-    let (clock, disk) = (common.host.clock(), common.host.disk());
+    let clock = common.host.clock();
+    let disk = common.host.disk();
     let mut ages = Ages::read(&disk).await;
     let mut looked = clock.now();
     loop {
@@ -181,7 +182,8 @@ mod tests {
 
     #[test]
     fn what_was_closed_ages_while_it_is_watched() {
-        let (t, u) = (Place::new("t", 0), Place::new("u.v_w-x", 1));
+        let t = Place::new("t", 0);
+        let u = Place::new("u.v_w-x", 1);
         let mut first = Ages::default();
         let aged = first.older(&Ages::default(), SECOND, &t, vec![closed(0)]);
         assert_eq!(aged, [(closed(0), Duration::ZERO)]);

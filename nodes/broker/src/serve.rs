@@ -152,7 +152,8 @@ async fn delete_topics(broker: &Broker, request: DeleteTopicsRequest) -> DeleteT
 
 /// Enters what a request wants to enter.
 pub(crate) async fn enter(broker: &Arc<Broker>, thread: &Thread, request: Request) -> Entry {
-    let (version, correlation) = (request.version, request.correlation);
+    let version = request.version;
+    let correlation = request.correlation;
     match request.body {
         Kind::Produce(body) => produce::enter(broker, thread, (version, correlation), body).await,
         body => Entry::Turn(Box::new(Turn::Serve(Request { body, ..request }))),

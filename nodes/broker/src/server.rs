@@ -171,7 +171,8 @@ impl Broker {
         let empty = self.replicas.all().is_empty() || !stopped;
         self.control.register(empty).await;
         let metadata = self.control.metadata();
-        let (mut before, mut tasks) = (Arc::new(Image::default()), Vec::new());
+        let mut before = Arc::new(Image::default());
+        let mut tasks = Vec::new();
         loop {
             let version = metadata.version();
             let image = metadata.image();
@@ -286,14 +287,18 @@ fn welcome(broker: &Arc<Broker>, conn: Conn) {
     let (tx, rx) = conn.split();
     let line = Arc::new(Line::default());
     let mut open = broker.open.lock();
-    let (node, work, queue) = (broker.clone(), thread.clone(), line.clone());
+    let node = broker.clone();
+    let work = thread.clone();
+    let queue = line.clone();
     let receiving = thread.spawn("receive", async move {
         connection::receive(node.clone(), work, rx, queue).await;
         if let Some(open) = node.open.lock().remove(&number) {
             open.answering.cancel();
         }
     });
-    let (node, work, queue) = (broker.clone(), thread.clone(), line.clone());
+    let node = broker.clone();
+    let work = thread.clone();
+    let queue = line.clone();
     let answering = thread.spawn("answer", async move {
         connection::answer(node.clone(), work, (tx, peer), queue).await;
         if let Some(open) = node.open.lock().remove(&number) {
@@ -315,7 +320,9 @@ struct Wires {
 
 impl Peers for Wires {
     fn ask(&self, to: &Addr, ask: Ask, within: Duration) -> Asking {
-        let (host, thread, to) = (self.host.clone(), self.thread.clone(), to.clone());
+        let host = self.host.clone();
+        let thread = self.thread.clone();
+        let to = to.clone();
         let mut known = self.known.lock();
         let wire = known.entry(to.clone()).or_default().clone();
         drop(known);

@@ -45,7 +45,8 @@ fn with_broker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     let machine = Machine::builder("n1", dir.clone()).max_frame(100 << 20).start().unwrap();
     let mut config = Config::default();
     config.set("num_partitions", "1").unwrap();
-    let (host, running) = (machine.host(), members.clone());
+    let host = machine.host();
+    let running = members.clone();
     machine.host().thread("main").spawn("broker", async move {
         let _ = run(host, config, running).await;
     });

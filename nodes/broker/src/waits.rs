@@ -135,7 +135,8 @@ impl Waits {
     }
 
     fn insert(&mut self, name: Name, until: Until, pending: &Arc<Pending>, part: usize) {
-        let (pending, heard) = (pending.clone(), 0);
+        let pending = pending.clone();
+        let heard = 0;
         self.waiters.insert(name, Waiter { until, pending, part, heard });
     }
 
@@ -274,7 +275,8 @@ mod tests {
     #[test]
     fn an_acknowledgement_that_comes_before_the_note_is_lost() {
         let mut waits = Waits::default();
-        let (early, late) = (Pending::new(1), Pending::new(1));
+        let early = Pending::new(1);
+        let late = Pending::new(1);
         let exposed = waits.expose(10);
         let until = Until::Heard { needed: 2, in_sync: true };
         assert!(waits.acknowledged(0, 10, true), "nobody was noted");
@@ -294,7 +296,8 @@ mod tests {
     #[test]
     fn fetchers_are_woken_by_what_they_may_read() {
         let mut waits = Waits::default();
-        let (follower, consumer) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let follower = Arc::new(Notify::new());
+        let consumer = Arc::new(Notify::new());
         waits.watch(10, true, &follower, 1);
         waits.watch(10, false, &consumer, 2);
         waits.moved(11, 10);

@@ -57,7 +57,8 @@ impl Bench {
     /// Notes it on a worker of its own; the receiver gets the outcome.
     fn note(&self, place: &Place, end: i64) -> oneshot::Receiver<io::Result<()>> {
         let (tx, rx) = oneshot::channel();
-        let (marks, place) = (self.marks.clone(), place.clone());
+        let marks = self.marks.clone();
+        let place = place.clone();
         let thread = self.machine.host().thread("worker");
         let of = thread.clone();
         thread.spawn("note", async move {
@@ -154,7 +155,8 @@ fn background_proposes_the_last_now_and_then_and_again_if_refused() {
     bench.until("a proposal", |told| !told.proposed.is_empty());
     bench.book.permits.add_permits(10);
     bench.until("another after the refusal", |told| told.proposed.len() >= 2);
-    let (first, last) = (bench.proposals()[0].clone(), bench.proposals().pop().unwrap());
+    let first = bench.proposals()[0].clone();
+    let last = bench.proposals().pop().unwrap();
     assert!(first.len() == 1 && first[0].1 <= 20, "{first:?}");
     assert_eq!(last, [(place(0), 20)]);
 }

@@ -119,7 +119,8 @@ pub(crate) fn request(frame: impl Into<Chunks>, limits: &Limits) -> Result<Reque
         return Err(Malformed::Frame("a request of an unknown api"));
     };
     if !(api.served.0..=api.served.1).contains(&version) {
-        let (api, rest) = (api.key, rest(&frame, &reader));
+        let api = api.key;
+        let rest = rest(&frame, &reader);
         return Err(Malformed::Unserved(Unserved { api, version, correlation, rest }));
     }
     let client = reader.text().map_err(Malformed::Frame)?;

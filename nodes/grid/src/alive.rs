@@ -59,7 +59,8 @@ impl Alive {
             if self.state.lock().open.insert(node, ()).is_some() {
                 continue;
             }
-            let (own, links) = (self.clone(), links.clone());
+            let own = self.clone();
+            let links = links.clone();
             drop(thread.spawn("grid_alive", async move {
                 let answer = links.ask(node, &Request::Primaries, Bytes::new()).await;
                 let mut state = own.state.lock();

@@ -82,12 +82,16 @@ impl Caller {
         replicas: Vec<u64>,
         raft: Option<Raft>,
     ) -> Caller {
-        let (budget, delay) = (config.retry_timeout, config.retry_delay);
+        let budget = config.retry_timeout;
+        let delay = config.retry_delay;
         let patience = Patience::new(config.response_timeout, budget, host.now());
         let peer = if replicas.contains(&me) { me } else { replicas[0] };
-        let (silent, said, draws) = (BTreeSet::new(), false, 0);
+        let silent = BTreeSet::new();
+        let said = false;
+        let draws = 0;
         let state = Mutex::new(State { patience, peer, silent, said, draws });
-        let (host, links) = (host.clone(), links.clone());
+        let host = host.clone();
+        let links = links.clone();
         Caller { host, me, group, raft, replicas, links, state, budget, delay }
     }
 

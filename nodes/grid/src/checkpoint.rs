@@ -64,7 +64,8 @@ impl Marks {
             opened => opened?,
         };
         let bytes = file.read_at(0, file.len().await?).await?.to_bytes();
-        let (mut numbers, mut marks) = (Numbers(&bytes), BTreeMap::new());
+        let mut numbers = Numbers(&bytes);
+        let mut marks = BTreeMap::new();
         while let (Some(partition), Some(index)) = (numbers.u32(), numbers.u64()) {
             marks.insert(partition, index);
         }
@@ -97,8 +98,10 @@ impl Checkpoints {
         interval: Duration,
         logs: Vec<Host>,
     ) -> Arc<Checkpoints> {
-        let (memory, marks) = (memory.clone(), marks.clone());
-        let (deltas, arrived) = (Mutex::default(), Notify::new());
+        let memory = memory.clone();
+        let marks = marks.clone();
+        let deltas = Mutex::default();
+        let arrived = Notify::new();
         Arc::new(Checkpoints { memory, marks, interval, logs, deltas, arrived })
     }
 
@@ -140,7 +143,8 @@ impl Checkpoints {
                 self.memory.needed.notified().await;
             }
         };
-        let (mut needed, mut timer) = (pin!(needed), pin!(clock.sleep(interval)));
+        let mut needed = pin!(needed);
+        let mut timer = pin!(clock.sleep(interval));
         poll_fn(|cx| match needed.as_mut().poll(cx) {
             Poll::Ready(()) => Poll::Ready("too many dirty pages"),
             Poll::Pending => timer.as_mut().poll(cx).map(|()| "timeout"),
@@ -149,8 +153,10 @@ impl Checkpoints {
     }
 
     async fn checkpoint(self: &Arc<Self>, number: u64, reason: &'static str) -> io::Result<()> {
-        let (memory, host) = (&self.memory, &self.memory.host);
-        let (clock, thread) = (host.clock(), host.thread("checkpoint"));
+        let memory = &self.memory;
+        let host = &self.memory.host;
+        let clock = host.clock();
+        let thread = host.thread("checkpoint");
         let began = clock.now();
         let since = |mark: Mono| nanos(clock.now().since(mark));
         let (files, marks) = {
@@ -164,9 +170,11 @@ impl Checkpoints {
         let mark_ns = since(began);
         let marked = clock.now();
         self.sync_logs().await?;
-        let (log_ns, synced) = (since(marked), clock.now());
+        let log_ns = since(marked);
+        let synced = clock.now();
         let deltas = self.write(number, files).await?;
-        let (write_ns, written) = (since(synced), clock.now());
+        let write_ns = since(synced);
+        let written = clock.now();
         self.sync(&deltas).await?;
         let sync_ns = since(written);
         self.keep(&marks).await?;
@@ -206,7 +214,9 @@ impl Checkpoints {
         let done = Arc::new(Mutex::new(Ok(Vec::new())));
         let lock = |items: &Mutex<VecDeque<T>>| items.lock().pop_front();
         let writer = |name: &&'static str| {
-            let (items, done, work) = (items.clone(), done.clone(), work.clone());
+            let items = items.clone();
+            let done = done.clone();
+            let work = work.clone();
             self.memory.host.thread(name).spawn("grid_checkpoint", async move {
                 while let Some(item) = lock(&items) {
                     let outcome = work(item).await;
@@ -271,7 +281,8 @@ impl Checkpoints {
             bytes.put_u32_le(*partition);
             bytes.put_u64_le(*index);
         }
-        let (disk, bytes) = (self.memory.host.disk(), bytes.freeze());
+        let disk = self.memory.host.disk();
+        let bytes = bytes.freeze();
         let file = disk.open(MARK_BEGUN, OpenMode::Fresh).await?;
         self.memory.with_room(|| file.append(CHECKPOINT, bytes.clone().into())).await?;
         file.sync(CHECKPOINT).await?;
@@ -299,7 +310,8 @@ impl Checkpoints {
     }
 
     async fn bring(&self, delta: &Delta) -> io::Result<()> {
-        let (disk, main) = (self.memory.host.disk(), self.memory.file(delta.file));
+        let disk = self.memory.host.disk();
+        let main = self.memory.file(delta.file);
         let from = disk.open(&delta.path, OpenMode::Existing).await?;
         for (at, chunk) in delta.pages.chunks(CHUNK).enumerate() {
             let bytes = chunk.len() as u64 * PAGE;

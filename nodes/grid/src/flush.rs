@@ -30,8 +30,10 @@ pub(crate) struct LogBuffer {
 
 impl LogBuffer {
     pub(crate) fn new(host: &Host, config: &Config) -> Arc<LogBuffer> {
-        let (limit, compressed) = (config.log_buffer.0, config.log_compressed);
-        let (bytes, flushed) = (AtomicU64::new(0), AtomicU64::new(0));
+        let limit = config.log_buffer.0;
+        let compressed = config.log_compressed;
+        let bytes = AtomicU64::new(0);
+        let flushed = AtomicU64::new(0);
         Arc::new(LogBuffer { host: host.clone(), limit, compressed, bytes, flushed })
     }
 
@@ -42,7 +44,8 @@ impl LogBuffer {
             return;
         }
         self.bytes.store(0, Ordering::Relaxed);
-        let (own, thread) = (self.clone(), self.host.thread("log_flush"));
+        let own = self.clone();
+        let thread = self.host.thread("log_flush");
         let sorting = thread.clone();
         drop(thread.spawn("grid_log_flush", async move {
             sorting.run(Work { kind: "log_flush", bytes: held }, || ()).await;

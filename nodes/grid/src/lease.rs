@@ -88,7 +88,9 @@ impl Leases {
     pub(crate) fn decode(bytes: &[u8]) -> Leases {
         let mut n = Numbers(bytes);
         let lease = || {
-            let (holder, token, until) = (n.u64()?, n.u64()?, n.u64()?);
+            let holder = n.u64()?;
+            let token = n.u64()?;
+            let until = n.u64()?;
             Some(Lease { holder, token, until, accepted: n.u8()? != 0 })
         };
         Leases(std::iter::from_fn(lease).collect())

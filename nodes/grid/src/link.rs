@@ -59,7 +59,9 @@ impl Links {
     /// No connections yet; answers will be read on that thread.
     pub(crate) fn new(host: &Host, thread: &Thread, members: &Members) -> Arc<Links> {
         let addresses = members.all.iter().map(|m| (m.id, m.client_addr.clone())).collect();
-        let (host, thread, open) = (host.clone(), thread.clone(), Mutex::default());
+        let host = host.clone();
+        let thread = thread.clone();
+        let open = Mutex::default();
         Arc::new(Links { host, thread, addresses, open })
     }
 

@@ -139,8 +139,11 @@ impl Partition {
         thread: Thread,
     ) -> Partition {
         let file = memory.partitions.binary_search(&number).expect("it is held here");
-        let (memory, marks, log) = (memory.clone(), marks.clone(), log.clone());
-        let (store, durable) = (Mutex::default(), marks.get(number));
+        let memory = memory.clone();
+        let marks = marks.clone();
+        let log = log.clone();
+        let store = Mutex::default();
+        let durable = marks.get(number);
         let planted = |word| memory.host.planted(Plant(word));
         let plants = Plants {
             batch_lost: planted("batch_lost_at_checkpoint"),
@@ -169,7 +172,8 @@ impl Partition {
 
     /// The state machine of its group.
     pub(crate) fn machine(self: &Arc<Self>) -> Machine {
-        let (partition, jobs) = (self.clone(), Vec::new());
+        let partition = self.clone();
+        let jobs = Vec::new();
         Machine { partition, token: 0, unindexed: None, jobs, bytes: 0, index: 0 }
     }
 
@@ -306,7 +310,8 @@ impl StateMachine for Machine {
     }
 
     fn settle(&mut self) -> Option<Settling> {
-        let (jobs, bytes) = (std::mem::take(&mut self.jobs), std::mem::take(&mut self.bytes));
+        let jobs = std::mem::take(&mut self.jobs);
+        let bytes = std::mem::take(&mut self.bytes);
         let partition = self.partition.clone();
         Some(Box::pin(partition.settle(jobs, bytes, self.index)))
     }

@@ -131,7 +131,8 @@ impl Memory {
 
     /// Lets `job` use pages of a file as the boot finds them, which costs nothing.
     pub(crate) fn recall(&self, file: usize, job: impl FnOnce(&mut Pages<'_>)) {
-        let (region, mut touched) = (&mut self.inner.lock().region, Touched::default());
+        let region = &mut self.inner.lock().region;
+        let mut touched = Touched::default();
         job(&mut Pages { region, file, way: Way::Recalled, touched: &mut touched });
     }
 
@@ -156,7 +157,8 @@ impl Memory {
                 continue;
             }
             let touched = thread.run(work, || {
-                let (mut inner, mut touched) = (self.inner.lock(), Touched::default());
+                let mut inner = self.inner.lock();
+                let mut touched = Touched::default();
                 while step < steps && !self.is_full(&inner) {
                     let region = &mut inner.region;
                     job(step, &mut Pages { region, file, way: Way::New, touched: &mut touched });
@@ -203,7 +205,8 @@ impl Memory {
         let relieved = self.relief.notified();
         let wait = self.settle(touched);
         for (file, page) in &touched.wrote {
-            let (file, at) = (*file as usize, u64::from(*page) * PAGE);
+            let file = *file as usize;
+            let at = u64::from(*page) * PAGE;
             let said = self.contents(file, &[*page]);
             match self.files[file].write_at(Class("replace"), vec![(at, said)]).await {
                 // The checkpoint writes the page, too, and waits for room.
@@ -289,7 +292,8 @@ impl Memory {
     /// The checkpoint has written these pages of a file.
     pub(crate) fn written(&self, file: usize, pages: &[u32]) {
         let mut inner = self.inner.lock();
-        let (was, full) = (is_scarce(inner.region.buffered(), self.buffer), self.is_full(&inner));
+        let was = is_scarce(inner.region.buffered(), self.buffer);
+        let full = self.is_full(&inner);
         inner.region.written(file, pages);
         if was && !is_scarce(inner.region.buffered(), self.buffer) {
             self.relief.notify_waiters();

@@ -154,7 +154,8 @@ impl Common<'_> {
             let replicas = layout.replicas(number).collect();
             let way = (*host, members.me, &self.links);
             let caller = Caller::new(way, config, group(number), replicas, Some(raft.clone()));
-            let (raft, announced) = (raft.clone(), Turns::new(0));
+            let raft = raft.clone();
+            let announced = Turns::new(0);
             held.insert(number, Held { partition, raft, caller, announced });
         }
         Ok(below)
@@ -167,7 +168,8 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     let nodes = members.all.len() as u64;
     config.validate().and_then(|()| config.fits(nodes)).map_err(invalid)?;
     let me = members.get(members.me).ok_or_else(|| invalid("this host is no member".into()))?;
-    let (partitions, replicas) = (config.partitions as u32, config.replicas);
+    let partitions = config.partitions as u32;
+    let replicas = config.replicas;
     let layout = Layout { nodes, partitions, replicas };
     let shares = layout.shares(me.id);
     let mut own: Vec<u32> = shares.iter().flat_map(|s| s.partitions.iter().copied()).collect();
@@ -187,7 +189,8 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     };
     let known = Arc::new(Known::default());
     let system = start_system(&host, &config, &members, &known).await?;
-    let (mut held, mut logs) = (BTreeMap::new(), Vec::new());
+    let mut held = BTreeMap::new();
+    let mut logs = Vec::new();
     for share in &shares {
         logs.push(common.start(share, &mut held).await?);
     }
@@ -237,7 +240,8 @@ impl Node {
         checkpoints: Arc<Checkpoints>,
         listener: host::Listener,
     ) -> io::Result<()> {
-        let (lease, net) = (self.host.thread("lease"), self.host.thread("net"));
+        let lease = self.host.thread("lease");
+        let net = self.host.thread("net");
         let updating = lease.spawn("grid_updater", updater.run());
         let own = self.clone();
         let watching = lease.spawn("grid_watch", own.watch());
@@ -287,14 +291,16 @@ impl Node {
         loop {
             let changed = self.known.changed.notified();
             let clock = self.host.clock();
-            let (wall, now) = (clock.wall(), clock.now());
+            let wall = clock.wall();
+            let now = clock.now();
             for (partition, lease) in (0..).zip(&self.known.get().1.0) {
                 if lease.holder == self.me && lease.holds(wall) {
                     let until_ns = now.0 + (lease.until - wall.0);
                     let held = GridEvent::LeaseHeld { partition, token: lease.token, until_ns };
                     self.host.emit(held);
                     if told.insert(partition, lease.token) != Some(lease.token) {
-                        let (own, token) = (self.clone(), lease.token);
+                        let own = self.clone();
+                        let token = lease.token;
                         let thread = &self.serving[place::stripe(partition)];
                         drop(thread.spawn("grid_announce", async move {
                             let Some(held) = own.held.get(&partition) else { return };
@@ -457,7 +463,8 @@ impl Node {
         while let Some(Answer::Done { left: 1.. }) =
             Answer::decode(&held.caller.call(&build).await?)
         {}
-        let (partition, rows) = (held.partition.number, held.partition.store().rows());
+        let partition = held.partition.number;
+        let rows = held.partition.store().rows();
         self.host.emit(GridEvent::IndexBuilt { partition, rows });
         Ok(Reply::Done)
     }
@@ -484,7 +491,8 @@ impl Node {
 
     /// Reads this node's replica of a partition from end to end, and says what is amiss.
     async fn compare(&self, held: &Held) {
-        let (partition, mismatches) = (held.partition.number, held.partition.mismatches());
+        let partition = held.partition.number;
+        let mismatches = held.partition.mismatches();
         let rows = held.partition.store().rows();
         let work = Work { kind: "row_scan", bytes: rows * rows::ROW_BYTES };
         self.serving[place::stripe(partition)].run(work, || ()).await;

@@ -30,7 +30,8 @@ pub(crate) struct Patience {
 
 impl Patience {
     pub(crate) fn new(least: Duration, most: Duration, now: Mono) -> Patience {
-        let (answers, count) = (Vec::new(), 0);
+        let answers = Vec::new();
+        let count = 0;
         Patience { least, most: most.max(least), now: least, sank: now, answers, count }
     }
 

@@ -50,7 +50,8 @@ pub(crate) struct Share {
 impl Layout {
     /// Ids of the nodes that hold a partition; the first is to lead it.
     pub(crate) fn replicas(&self, partition: u32) -> impl Iterator<Item = u64> + use<> {
-        let (nodes, first) = (self.nodes, u64::from(partition) % self.nodes);
+        let nodes = self.nodes;
+        let first = u64::from(partition) % self.nodes;
         (first..first + self.replicas).map(move |n| n % nodes + 1)
     }
 

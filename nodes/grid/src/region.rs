@@ -55,7 +55,10 @@ pub(crate) struct Region {
 impl Region {
     /// An empty memory of so many pages.
     pub(crate) fn new(capacity: u32, files: usize) -> Region {
-        let (frames, hand, dirty, buffered) = (Vec::new(), 0, 0, 0);
+        let frames = Vec::new();
+        let hand = 0;
+        let dirty = 0;
+        let buffered = 0;
         let shelves = (0..files).map(|_| Shelf::default()).collect();
         let files = vec![Vec::new(); files];
         Region { capacity, files, shelves, frames, hand, dirty, buffered }

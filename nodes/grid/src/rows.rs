@@ -82,7 +82,8 @@ pub fn body_of(rows: u32, row_bytes: u64) -> Bytes {
 
 /// Bytes of each row of a body; `None` if it does not hold so many rows of one size.
 pub fn size_of(rows: u32, body: &[u8]) -> Option<u64> {
-    let (all, rows) = (body.len() as u64, u64::from(rows));
+    let all = body.len() as u64;
+    let rows = u64::from(rows);
     let one = all.checked_div(rows)?;
     let allowed = ROW_BYTES_MIN..=ROW_BYTES_MAX;
     (one * rows == all && allowed.contains(&one)).then_some(one)
@@ -101,7 +102,8 @@ pub fn written(row: u64) -> Vec<u8> {
 /// A row of this size: its text is longer or shorter.
 pub fn written_in(row: u64, row_bytes: u64) -> Vec<u8> {
     // What else a row has is 76 bytes long at most.
-    let (text, integer) = ("A".repeat(row_bytes.saturating_sub(76) as usize), column(row));
+    let text = "A".repeat(row_bytes.saturating_sub(76) as usize);
+    let integer = column(row);
     let mut out = format!("Primary Key {row}|{text}{row}|{integer}|{row}").into_bytes();
     out.resize(row_bytes as usize, b' ');
     out
@@ -130,7 +132,8 @@ impl Rows {
 
     /// All of them in order.
     pub fn iter(&self) -> impl Iterator<Item = u64> + '_ {
-        let (mut row, mut steps) = (self.first, self.steps.as_ref());
+        let mut row = self.first;
+        let mut steps = self.steps.as_ref();
         std::iter::once(row).chain(std::iter::from_fn(move || {
             row += take_step(&mut steps)?;
             Some(row)
@@ -155,7 +158,8 @@ impl Rows {
         if is_derived(body) || of.count == self.count {
             return body.slice(..of.count as usize * row_bytes);
         }
-        let (mut out, mut wanted) = (BytesMut::new(), of.iter().peekable());
+        let mut out = BytesMut::new();
+        let mut wanted = of.iter().peekable();
         for (row, bytes) in self.iter().zip(body.chunks(row_bytes)) {
             if wanted.next_if_eq(&row).is_some() {
                 out.put_slice(bytes);
@@ -187,7 +191,10 @@ impl Rows {
     /// `encode` makes.
     pub fn decode(message: &Bytes, at: usize) -> Option<Rows> {
         let mut n = Numbers(message.get(at..)?);
-        let (first, last, count, len) = (n.u64()?, n.u64()?, n.u32()?, n.u32()?);
+        let first = n.u64()?;
+        let last = n.u64()?;
+        let count = n.u32()?;
+        let len = n.u32()?;
         let rest = n.0.len();
         if rest != len as usize || count == 0 || u64::from(count) > ROWS_MAX {
             return None;
@@ -197,7 +204,9 @@ impl Rows {
     }
 
     fn is_sound(&self) -> bool {
-        let (mut row, mut steps, mut count) = (self.first, self.steps.as_ref(), 1u32);
+        let mut row = self.first;
+        let mut steps = self.steps.as_ref();
+        let mut count = 1u32;
         while !steps.is_empty() {
             let Some(next) = take_step(&mut steps).and_then(|step| row.checked_add(step)) else {
                 return false;

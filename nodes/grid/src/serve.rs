@@ -39,7 +39,9 @@ async fn receive(
 ) {
     while let Ok(Some(frame)) = receiver.recv().await {
         let Some((id, request, body)) = Request::decode(&frame) else { return };
-        let (own, replies, thread) = (node.clone(), replies.clone(), node.thread(&request).clone());
+        let own = node.clone();
+        let replies = replies.clone();
+        let thread = node.thread(&request).clone();
         drop(thread.spawn("grid_request", async move {
             let reply = own.serve(request, body).await;
             let _ = replies.send((id, reply));

@@ -82,7 +82,8 @@ impl Shelf {
         len: usize,
         expected: &BTreeSet<(u32, u32, u64)>,
     ) -> u64 {
-        let (mut there, mut known) = (0, 0);
+        let mut there = 0;
+        let mut known = 0;
         for page in pages {
             for entry in self.pages.get(page as usize).into_iter().flat_map(|p| p.chunks(len)) {
                 let key = u32::from_le_bytes(entry[..4].try_into().expect("four bytes"));

@@ -65,7 +65,8 @@ impl Pages<'_> {
     fn enter(&mut self, tree: &mut Tree, key: u32, row: u64) {
         let changed = tree.insert(key, || self.grow());
         self.change(changed.leaf);
-        let (shelf, len) = (self.region.shelf_mut(self.file), tree.entry_bytes());
+        let shelf = self.region.shelf_mut(self.file);
+        let len = tree.entry_bytes();
         if shelf.is_kept() {
             shelf.enter(changed.leaf, len, key, row);
             if let Some(half) = changed.half {
@@ -158,7 +159,8 @@ impl Store {
     pub(crate) fn add(&mut self, batch: &Rows, body: &Bytes) -> Option<Rows> {
         let new = self.without_known(batch)?;
         self.bodies.push(batch.part(&new, body));
-        let (first, last) = (*new.span().start(), *new.span().end());
+        let first = *new.span().start();
+        let last = *new.span().end();
         self.digest = new.iter().fold(self.digest, |d, row| d.wrapping_add(rows::digest(row)));
         self.rows += u64::from(new.count());
         self.widest = self.widest.max(last - first);
@@ -169,7 +171,8 @@ impl Store {
 
     /// The rows that are in no batch yet; `None` if there are none.
     fn without_known(&self, batch: &Rows) -> Option<Rows> {
-        let (first, last) = (*batch.span().start(), *batch.span().end());
+        let first = *batch.span().start();
+        let last = *batch.span().end();
         let near = self.spans.range(first.saturating_sub(self.widest)..=last).map(|(_, at)| *at);
         let meeting = near.filter(|at| *self.batches[*at].span().end() >= first);
         let mut known: Vec<u64> = meeting.flat_map(|at| self.batches[at].iter()).collect();
@@ -216,7 +219,8 @@ impl Store {
             // Planted: it has one already.
             return self.table.add(ROW_BYTES + ROW_EXTRA, pages);
         };
-        let (count, len) = (rows.count() as usize, row_bytes(rows, body));
+        let count = rows.count() as usize;
+        let len = row_bytes(rows, body);
         self.table.add(len as u64 + ROW_EXTRA, pages);
         if !rows::is_derived(body) {
             let last = *self.table.pages.last().expect("the row has its page");
@@ -292,7 +296,9 @@ impl Store {
             let len = row_bytes(rows, body);
             rows.iter().map(move |row| (row, len))
         });
-        let (mut strayed, mut page, mut from) = (0, 0, 0);
+        let mut strayed = 0;
+        let mut page = 0;
+        let mut from = 0;
         for (entry, (row, len)) in (0..self.table.entries).zip(rows) {
             if self.table.firsts.get(page + 1) == Some(&entry) {
                 (page, from) = (page + 1, 0);
@@ -311,7 +317,8 @@ impl Store {
         // Those that were only just added have no entries yet.
         let placed = self.table.entries as usize;
         let rows = || self.batches.iter().flat_map(Rows::iter).take(placed);
-        let (keys, versions) = (self.keys.as_ref(), self.versions.as_ref());
+        let keys = self.keys.as_ref();
+        let versions = self.versions.as_ref();
         let keys = keys.map_or(0, |keys| keys.mismatches(rows().map(rows::key_hash)));
         let versions = versions.map_or(0, |all| all.mismatches(rows().map(rows::version)));
         // Of an index that is being built nobody can say yet what it should hold.
@@ -358,7 +365,8 @@ mod tests {
     #[test]
     fn an_index_costs_pages_all_over_the_place() {
         let dirtied = |indexed: bool| {
-            let (mut store, mut region) = (Store::default(), Region::new(100_000, 1));
+            let mut store = Store::default();
+            let mut region = Region::new(100_000, 1);
             if indexed {
                 using(&mut region, Way::New, |pages| store.create_index(pages));
             }
@@ -369,14 +377,16 @@ mod tests {
         // 715 pages of the table, and all leaves of versions and keys, of which there are 512 each:
         // random keys fill all leaves at about the same time, and these are four fifths full. So are the
         // index's.
-        let (without, with) = (dirtied(false), dirtied(true));
+        let without = dirtied(false);
+        let with = dirtied(true);
         assert!((1_735..1_765).contains(&without), "{without}");
         assert!((505..525).contains(&(with - without)), "{with} {without}");
     }
 
     #[test]
     fn an_index_that_is_built_later_holds_the_same() {
-        let (mut store, mut region) = (Store::default(), Region::new(10_000, 1));
+        let mut store = Store::default();
+        let mut region = Region::new(10_000, 1);
         load(&mut store, &mut region, Way::New, batch((0..9_000).step_by(3)));
         using(&mut region, Way::New, |pages| {
             store.create_index(pages);
@@ -391,7 +401,8 @@ mod tests {
 
     #[test]
     fn pages_from_before_the_boot_are_neither_dirty_nor_loaded() {
-        let (mut store, mut region) = (Store::default(), Region::new(10_000, 1));
+        let mut store = Store::default();
+        let mut region = Region::new(10_000, 1);
         load(&mut store, &mut region, Way::Recalled, batch(0..10_000));
         assert_eq!(region.dirty(), 0);
         let touched = load(&mut store, &mut region, Way::New, batch([20_000]));
@@ -401,7 +412,8 @@ mod tests {
     /// Small rows share a page by the hundred, large ones have one alone, and each size is read back.
     #[test]
     fn rows_of_any_size_fill_pages() {
-        let (mut store, mut region) = (Store::default(), Region::new(10_000, 1));
+        let mut store = Store::default();
+        let mut region = Region::new(10_000, 1);
         let mut before = 0;
         for (first, size, expected) in [(0, 1_100, 8), (1_000, 64, 1), (2_000, 16_000, 100)] {
             let rows = batch(first..first + 100);
@@ -422,7 +434,8 @@ mod tests {
         fn a_row_is_added_once(
             batches in prop::collection::vec(prop::collection::btree_set(0u64..300, 1..30), 1..20),
         ) {
-            let (mut store, mut region) = (Store::default(), Region::new(10_000, 1));
+            let mut store = Store::default();
+            let mut region = Region::new(10_000, 1);
             let mut all = BTreeSet::new();
             for rows in batches {
                 all.extend(rows.iter().copied());

@@ -51,7 +51,8 @@ pub(crate) struct Progress {
 impl Progress {
     /// A checkpoint of so many pages; `ratio` is the share of the memory that was dirty.
     pub(crate) fn new(began: Mono, pages: u32, ratio: f64) -> Progress {
-        let (floor, worth) = (ratio.max(0.5), WRITTEN);
+        let floor = ratio.max(0.5);
+        let worth = WRITTEN;
         Progress { began, pages, written: 0, synced: 0, floor, worth }
     }
 
@@ -89,7 +90,8 @@ pub(crate) struct Throttle {
 
 impl Throttle {
     pub(crate) fn new(rule: Throttling) -> Throttle {
-        let (window, worth) = (Mono(0), WRITTEN);
+        let window = Mono(0);
+        let worth = WRITTEN;
         Throttle { rule, window, count: 0, speed: 0.0, backed_off: 0, worth, pace: 0.0 }
     }
 
@@ -100,7 +102,8 @@ impl Throttle {
 
     /// A checkpoint of so many pages took so long to write, and then to sync.
     pub(crate) fn learns(&mut self, pages: u32, writing: Duration, syncing: Duration) {
-        let (writing, syncing) = (writing.as_secs_f64(), syncing.as_secs_f64());
+        let writing = writing.as_secs_f64();
+        let syncing = syncing.as_secs_f64();
         if writing + syncing > 0.0 && pages > 0 {
             self.worth = writing / (writing + syncing);
             self.pace = f64::from(pages) / (writing + syncing);
@@ -146,7 +149,8 @@ impl Throttle {
     /// The wait for one page because too many are dirty.
     fn page_ns(&self, now: Mono, state: State, running: &Progress) -> f64 {
         let capacity = f64::from(state.capacity);
-        let (dirty, hard) = (f64::from(state.dirty) / capacity, HARD as f64 / 1e3);
+        let dirty = f64::from(state.dirty) / capacity;
+        let hard = HARD as f64 / 1e3;
         let progress = running.done() / f64::from(running.pages.max(1));
         let allowed = (progress * (1.0 - running.floor) + running.floor) * hard;
         if dirty <= allowed {

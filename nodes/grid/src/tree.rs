@@ -101,7 +101,8 @@ impl Tree {
     fn cut(&mut self, at: usize, page: u32) {
         let leaf = &mut self.leaves[at];
         leaf.parts /= 2;
-        let (from, parts) = (leaf.from + leaf.parts, leaf.parts);
+        let from = leaf.from + leaf.parts;
+        let parts = leaf.parts;
         let number = u16::try_from(self.leaves.len()).expect("no more leaves than parts");
         let mut count = 0;
         for part in &mut self.parts[from as usize..(from + parts) as usize] {
@@ -133,7 +134,8 @@ mod tests {
     use crate::rows;
 
     fn filled(rows: u64) -> (Tree, u32) {
-        let (mut tree, mut pages) = (Tree::new(100, 0), 1);
+        let mut tree = Tree::new(100, 0);
+        let mut pages = 1;
         for row in 0..rows {
             tree.insert(rows::column(row), || {
                 pages += 1;
@@ -155,7 +157,8 @@ mod tests {
 
     #[test]
     fn one_key_for_ever_grows_a_chain() {
-        let (mut tree, mut pages) = (Tree::new(10, 0), 1);
+        let mut tree = Tree::new(10, 0);
+        let mut pages = 1;
         for _ in 0..1_000 {
             tree.insert(7, || {
                 pages += 1;

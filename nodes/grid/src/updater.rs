@@ -58,7 +58,8 @@ impl Updater {
     fn look(self: &Arc<Self>) {
         let (bytes, leases) = self.known.get();
         self.offer(&leases);
-        let (now, mono) = (self.host.clock().wall(), self.host.now());
+        let now = self.host.clock().wall();
+        let mono = self.host.now();
         let others = (1..=self.layout.nodes).filter(|id| *id != self.me);
         self.alive.ask(mono, others, (&self.thread, &self.links));
         let terms = Terms {
@@ -92,7 +93,8 @@ impl Updater {
         let began = clock.now();
         let outcome = self.caller.call(&Told::short(swap)).await;
         let took = clock.now().since(began);
-        let (took_ns, interval_ns) = (nanos(took), nanos(self.config.lease_interval));
+        let took_ns = nanos(took);
+        let interval_ns = nanos(self.config.lease_interval);
         let won = outcome.as_ref().is_ok_and(|answer| meta::swapped(answer));
         let known_ns = won.then(|| nanos(self.known.since().since(began)));
         self.host.emit(GridEvent::LeaseAsked { took_ns, known_ns });
@@ -116,7 +118,8 @@ impl Updater {
             if known || self.asked.lock().insert(partition, lease.token) == Some(lease.token) {
                 continue;
             }
-            let (own, lease) = (self.clone(), *lease);
+            let own = self.clone();
+            let lease = *lease;
             drop(self.thread.spawn("grid_offer", async move {
                 let request = Request::Grant { partition };
                 let said = match own.links.ask(lease.holder, &request, Bytes::new()).await {

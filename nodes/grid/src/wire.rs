@@ -81,7 +81,8 @@ fn open(frame: &Chunks) -> Option<(u64, Bytes, Bytes)> {
     let mut reader = Reader::new(frame);
     let start = reader.take(12)?;
     let mut n = Numbers(&start);
-    let (len, id) = (n.u32()?, n.u64()?);
+    let len = n.u32()?;
+    let id = n.u64()?;
     let head = reader.take(len.into())?;
     let body = reader.take(reader.left())?;
     Some((id, head, body))
@@ -126,11 +127,13 @@ impl Request {
     pub(crate) fn decode(frame: &Chunks) -> Option<(u64, Request, Bytes)> {
         let (id, head, body) = open(frame)?;
         let mut n = Numbers(&head);
-        let (kind, number) = (n.u8()?, n.u32()?);
+        let kind = n.u8()?;
+        let number = n.u32()?;
         let request = match kind {
             0 => Request::Primaries,
             1 => {
-                let (token, rows) = (n.u64()?, Rows::decode(&head, 13)?);
+                let token = n.u64()?;
+                let rows = Rows::decode(&head, 13)?;
                 Request::Upsert { partition: number, token, rows }
             }
             2 => Request::Index { partition: number },
@@ -187,7 +190,8 @@ impl Reply {
             1 => Reply::Primaries(std::iter::from_fn(|| n.u64()).collect()),
             2 => Reply::Refused(*REFUSALS.get(usize::from(n.u8()?))?),
             3 => {
-                let (mut at, mut batches) = (1, Vec::new());
+                let mut at = 1;
+                let mut batches = Vec::new();
                 while let Some(len) = n.u32() {
                     n.bytes(len as usize)?;
                     let end = at + 4 + len as usize;

@@ -140,7 +140,10 @@ impl Replica {
         conf: ConfState,
         next_snapshot: u64,
     ) -> Replica {
-        let (snapshotting, writing, links, piece) = (false, false, Vec::new(), None);
+        let snapshotting = false;
+        let writing = false;
+        let links = Vec::new();
+        let piece = None;
         Replica { machine, mark, conf, snapshotting, writing, next_snapshot, links, piece }
     }
 
@@ -362,7 +365,9 @@ impl Applier {
         }
         let settling = replica.machine.settle();
         drop(replica);
-        let (first, last, chain) = (entries[0].index, mark.index, mark.chain);
+        let first = entries[0].index;
+        let last = mark.index;
+        let chain = mark.chain;
         self.host.emit(RaftEvent::Applied { group, first, last, chain, state_hash });
         (due, settling)
     }
@@ -466,7 +471,8 @@ mod tests {
             let replica = Replica::new(Box::new(Nothing), Mark::START, ConfState::default(), 1000);
             let replica = Arc::new(Mutex::new(replica));
             let applier = applier(&replica, None);
-            let (jobs, inbox) = (applier.jobs.clone(), applier.inbox.clone());
+            let jobs = applier.jobs.clone();
+            let inbox = applier.inbox.clone();
             let mut at = 0;
             for batch in [vec![command(b"1")], vec![command(b"2"), unknown], vec![command(b"4")]] {
                 let entry = |(kind, context)| {
@@ -476,7 +482,8 @@ mod tests {
                     entry
                 };
                 let entries = batch.into_iter().map(entry).collect();
-                let (mark, waiters) = (Mark { index: at, term: 1, chain: at }, Vec::new());
+                let mark = Mark { index: at, term: 1, chain: at };
+                let waiters = Vec::new();
                 let job = ApplyJob::Entries { group: 1, entries, mark, conf: None, waiters };
                 assert!(jobs.push(job).is_ok());
             }
@@ -500,10 +507,12 @@ mod tests {
             let mut replica =
                 Replica::new(Box::new(Nothing), Mark::START, ConfState::default(), 1000);
             assert!(replica.begin_snapshot());
-            let (replica, written) = (Arc::new(Mutex::new(replica)), Arc::new(Notify::new()));
+            let replica = Arc::new(Mutex::new(replica));
+            let written = Arc::new(Notify::new());
             let applier = applier(&replica, waits.then(|| written.clone()));
             let entries = vec![Entry { index: 1, term: 1, ..Entry::default() }];
-            let (mark, waiters) = (Mark { index: 1, term: 1, chain: 1 }, Vec::new());
+            let mark = Mark { index: 1, term: 1, chain: 1 };
+            let waiters = Vec::new();
             let job = ApplyJob::Entries { group: 1, entries, mark, conf: None, waiters };
             assert!(applier.jobs.push(job).is_ok());
             let mut task = pin!(applier.run());

@@ -53,7 +53,8 @@ pub async fn start(
     machines: impl Fn(u32) -> Box<dyn StateMachine>,
 ) -> io::Result<Raft> {
     let (driver, listener) = recovered(host, config, members, groups, machines).await?;
-    let (shared, accept) = (driver.shared.clone(), driver.accept.clone());
+    let shared = driver.shared.clone();
+    let accept = driver.accept.clone();
     let thread = host.thread(config.raft_thread.0);
     run(host, config, driver, |tasks| {
         tasks.push(thread.spawn("raft_accept", accept::run(accept, listener)));
@@ -75,7 +76,8 @@ pub(crate) async fn recovered(
     let fresh = first_voters(config, members)?;
     let disk = host.disk();
     let salt = host.rng("wal_salt", 0).below(1 << 32) as u32;
-    let (limit, owner) = (config.wal_segment.0, owner(config, members)?);
+    let limit = config.wal_segment.0;
+    let owner = owner(config, members)?;
     let plants = Plants::of(host);
     let recovered = recover(&disk, limit, &groups, &fresh, (salt, owner), plants).await?;
     if let Some((segment, offset, bytes)) = recovered.cut {
@@ -145,7 +147,8 @@ pub(crate) fn owner(config: &Config, members: &Members) -> io::Result<Owner> {
 
 /// Who votes as long as the log says nothing else.
 pub(crate) fn first_voters(config: &Config, members: &Members) -> io::Result<ConfState> {
-    let (all, wanted) = (members.all.len(), config.voters as usize);
+    let all = members.all.len();
+    let wanted = config.voters as usize;
     if wanted > all {
         return Err(invalid(format!("voters {wanted} is more than there are hosts, {all}")));
     }
@@ -238,7 +241,8 @@ fn run(host: &Host, config: &Config, mut driver: Driver, more: impl FnOnce(&mut 
         let task = link::run(peer.link.clone(), peer.config.clone());
         driver.tasks.push(raft_thread.spawn("raft_send", task));
     }
-    let (stopping, inbox) = (host.clone(), driver.inbox.clone());
+    let stopping = host.clone();
+    let inbox = driver.inbox.clone();
     driver.tasks.push(raft_thread.spawn("raft_stopping", async move {
         stopping.stopping().await;
         let _ = inbox.push(Input::Stop);
@@ -331,7 +335,8 @@ fn raft_groups(
         if plants.log_end_taken_for_committed {
             log.commit_all();
         }
-        let (first, last) = (log.first(), log.last());
+        let first = log.first();
+        let last = log.last();
         let raft_config = raft::Config {
             id: me,
             election_tick: min as usize,
@@ -353,7 +358,9 @@ fn raft_groups(
         group.redraw(host);
         let raft = &group.raw.raft;
         let last_term = raft.raft_log.last_term();
-        let (term, vote, commit) = (raft.term, raft.vote, raft.raft_log.committed);
+        let term = raft.term;
+        let vote = raft.vote;
+        let commit = raft.raft_log.committed;
         host.emit(RaftEvent::Recovered {
             group: id,
             term,

@@ -330,7 +330,8 @@ impl Driver {
             if peer.outbox.is_empty() {
                 continue;
             }
-            let (id, taken) = (peer.id, peer.link.offer(&mut peer.outbox));
+            let id = peer.id;
+            let taken = peer.link.offer(&mut peer.outbox);
             if taken.queued > peer.stated + QUEUE_STEP {
                 peer.stated = taken.queued;
                 self.host.emit(RaftEvent::QueueGrew { group: 0, to: id, bytes: taken.queued });

@@ -290,7 +290,8 @@ impl Group {
         let protest = self.protests(&message);
         self.counts_learner(&mut message);
         self.stamps(host, now, &mut message);
-        let (from, term) = (message.from, message.term);
+        let from = message.from;
+        let term = message.term;
         let leads = matches!(message.get_msg_type(), MsgAppend | MsgHeartbeat | MsgSnapshot);
         let elapsed = self.keeps_timer(&message);
         let timer = self.timer_before(&message);
@@ -314,7 +315,8 @@ impl Group {
     /// States that a leader sends what this node knows to be committed, where leaders do that for want of an
     /// answer.
     fn notes_repetition(&self, host: &Host, message: &Message) {
-        let (term, committed) = (self.raw.raft.term, self.raw.raft.raft_log.committed);
+        let term = self.raw.raft.term;
+        let committed = self.raw.raft.raft_log.committed;
         let last = message.entries.last().filter(|last| last.index <= committed);
         if let Some(last) = last.filter(|_| message.term >= term && self.late.is_given_up()) {
             host.emit(RaftEvent::AppendRepeated { group: self.id, last: last.index, committed });
@@ -344,7 +346,8 @@ impl Group {
         self.redraw(host);
         self.lease_follows(host, before.role, before.term);
         self.watch_transfer();
-        let (group, term) = (self.id, now.term);
+        let group = self.id;
+        let term = now.term;
         let stood = now.role == StateRole::Candidate
             || (now.role == StateRole::Leader && before.term != term);
         if stood && (before.term != term || again) {
@@ -359,7 +362,9 @@ impl Group {
             StateRole::Leader => {
                 let log = self.raw.store();
                 let last = log.mark(log.last()).expect("the last entry is held");
-                let (last_index, last_term, chain) = (last.index, last.term, last.chain);
+                let last_index = last.index;
+                let last_term = last.term;
+                let chain = last.chain;
                 host.emit(RaftEvent::Leader { group, term, last_index, last_term, chain });
                 self.restamps();
             }
@@ -373,7 +378,8 @@ impl Group {
 
     /// The facts of a message that is handed to the transport now.
     pub(crate) fn note_leaving(&mut self, host: &Host, me: u64, message: &Message) {
-        let (group, term) = (self.id, message.term);
+        let group = self.id;
+        let term = message.term;
         match message.get_msg_type() {
             MessageType::MsgRequestVoteResponse if !message.reject => {
                 host.emit(RaftEvent::VoteGranted { group, term, to: message.to });
@@ -462,7 +468,10 @@ impl Group {
     pub(crate) fn states_replaced(&self, host: &Host, first: u64) {
         let log = self.raw.store();
         if let Some(end) = (first <= log.last()).then(|| log.mark(log.last())).flatten() {
-            let (group, term, last, last_term) = (self.id, self.raw.raft.term, end.index, end.term);
+            let group = self.id;
+            let term = self.raw.raft.term;
+            let last = end.index;
+            let last_term = end.term;
             host.emit(RaftEvent::Replaced { group, term, first, last, last_term });
         }
     }

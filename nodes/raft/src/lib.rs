@@ -110,7 +110,8 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(inbox: Mailbox<Input>, groups: Vec<u32>, members: Vec<Membership>) -> Shared {
         let leaders = groups.iter().map(|_| AtomicU64::new(0)).collect();
-        let (members, outcome) = (Mutex::new(members), Mutex::new(None));
+        let members = Mutex::new(members);
+        let outcome = Mutex::new(None);
         Shared { inbox, groups, leaders, members, outcome, ended: Notify::new() }
     }
 

@@ -169,7 +169,8 @@ impl Membership {
 impl Target {
     /// The same with its lists in order, if it makes sense among those hosts.
     pub(crate) fn checked(self, known: impl Fn(u64) -> bool) -> Result<Target, Refusal> {
-        let (voters, learners) = (sorted(self.voters), sorted(self.learners));
+        let voters = sorted(self.voters);
+        let learners = sorted(self.learners);
         if voters.is_empty() {
             return Err(Refusal::NoVoter);
         }
@@ -192,7 +193,8 @@ fn steps(now: &Membership, target: &Target) -> Vec<ConfChangeSingle> {
         step.node_id = id;
         step
     };
-    let (voters, learners) = (&target.voters, &target.learners);
+    let voters = &target.voters;
+    let learners = &target.learners;
     let adds = voters.iter().filter(|id| !now.voters.contains(id));
     let teaches = learners.iter().filter(|id| !now.learners.contains(id));
     let stays = |id: &&u64| !voters.contains(id) && !learners.contains(id);
@@ -260,7 +262,8 @@ mod tests {
 
     fn target(bits: u8, kind: u8) -> Target {
         let ids = |of: u8| (1..=7).filter(move |id| of >> (id - 1) & 1 == 1).collect();
-        let (voters, learners) = (ids(bits & kind), ids(bits & !kind));
+        let voters = ids(bits & kind);
+        let learners = ids(bits & !kind);
         Target { voters, learners, ..Target::default() }
     }
 
@@ -269,7 +272,8 @@ mod tests {
         #[test]
         fn every_target_is_reached(from in any::<(u8, u8)>(), to in any::<(u8, u8)>()) {
             let known = |id| id <= 7;
-            let (from, to) = (target(from.0, from.1), target(to.0, to.1));
+            let from = target(from.0, from.1);
+            let to = target(to.0, to.1);
             prop_assume!(!from.voters.is_empty() && !to.voters.is_empty() && from != to);
             let to = to.checked(known).unwrap();
             let mut node = node(&from.voters, &from.learners);
@@ -294,7 +298,8 @@ mod tests {
     #[test]
     fn nonsense_is_refused() {
         let target = |voters: &[u64], learners: &[u64]| {
-            let (voters, learners) = (voters.to_vec(), learners.to_vec());
+            let voters = voters.to_vec();
+            let learners = learners.to_vec();
             Target { voters, learners, catch_up: true, since: None }.checked(|id| id <= 5)
         };
         assert_eq!(target(&[], &[1]).unwrap_err(), Refusal::NoVoter);

@@ -38,10 +38,12 @@ pub async fn write(
         return Ok(false);
     }
     let salt = host.rng("wal_salt", u64::from(group)).below(1 << 32) as u32;
-    let (limit, fresh) = (config.wal_segment.0, first_voters(config, members)?);
+    let limit = config.wal_segment.0;
+    let fresh = first_voters(config, members)?;
     let owner = owner(config, members)?;
     let empty = recover(&disk, limit, &[group], &fresh, (salt, owner), Plants::default()).await?;
-    let (mut layout, mut logs) = (empty.layout, empty.logs);
+    let mut layout = empty.layout;
+    let mut logs = empty.logs;
     let log = logs.get_mut(&group).expect("the group was asked for");
     for index in 1..=entries {
         let entry = Entry { index, term: TERM, ..Entry::default() };
@@ -110,7 +112,8 @@ mod tests {
             let machine = machine.after(true);
             assert!(!written(&machine, entries + 1), "there is a log already");
             let host = machine.host();
-            let (config, members) = (config(), members());
+            let config = config();
+            let members = members();
             let fresh = first_voters(&config, &members).unwrap();
             let owner = owner(&config, &members).unwrap();
             let disk = host.disk();

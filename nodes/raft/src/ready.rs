@@ -239,7 +239,8 @@ impl Driver {
 
     fn leave(&mut self, at: usize, messages: Vec<Message>, ack: Option<Ack>) {
         if let Some(Ack { term, index, to, place }) = ack {
-            let (wal_segment, wal_end) = (place.segment, place.end);
+            let wal_segment = place.segment;
+            let wal_end = place.end;
             let group = &mut self.groups[at];
             // A promise repeated word for word promises nothing new.
             if std::mem::replace(&mut group.promised, (term, index, to)) != (term, index, to) {
@@ -339,9 +340,11 @@ impl Driver {
     /// have to read an older one that it is to install.
     fn forget(&mut self, at: usize) {
         let group = &self.groups[at];
-        let (id, durable) = (group.id, group.raw.store().durable_mark().index);
+        let id = group.id;
+        let durable = group.raw.store().durable_mark().index;
         let before = durable.min(group.applied);
-        let (groups, plants) = (&self.groups, self.plants);
+        let groups = &self.groups;
+        let plants = self.plants;
         let durable = |id: u32| match groups.binary_search_by_key(&id, |g| g.id) {
             // What is applied is in memory only, and a boot begins at the snapshot. The `raft`
             // crate's own example compacts so, for it keeps nothing on disk.

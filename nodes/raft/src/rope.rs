@@ -53,7 +53,8 @@ impl<'a> Reader<'a> {
 
     /// As `take`, and nothing is ever copied.
     pub fn rope(&mut self, n: u64) -> Option<Chunks> {
-        let (end, mut out) = (self.left.checked_sub(n)?, Chunks::new());
+        let end = self.left.checked_sub(n)?;
+        let mut out = Chunks::new();
         while self.left > end {
             let part = self.rope.part(self.part).expect("as many bytes are left");
             let step = (self.left - end).min((part.len() - self.at) as u64) as usize;

@@ -135,7 +135,8 @@ impl Asker {
     pub(crate) fn new(host: Host, members: Members, id: u64) -> Asker {
         assert!(!members.all.is_empty(), "a client needs somebody to ask");
         let target = (id % members.all.len() as u64) as usize;
-        let (ways, manners) = (None, Manners::default());
+        let ways = None;
+        let manners = Manners::default();
         Asker { host, members, id, target, link: None, requests: 0, vain: 0, ways, manners }
     }
 
@@ -145,7 +146,8 @@ impl Asker {
 
     /// Asks until there is a definite answer or time is over.
     pub(crate) async fn ask(&mut self, request: &Request, patience: Patience) -> Asked {
-        let (mut lost, mut met) = (false, Met::Nobody);
+        let mut lost = false;
+        let mut met = Met::Nobody;
         while !self.left(patience).is_zero() {
             let attempt = self.attempt(request, patience).await;
             if attempt.is_ok() {
@@ -221,7 +223,8 @@ impl Asker {
         }
         let usual = (PAUSE * (1 << self.vain.min(3))).min(PAUSE_MAX);
         self.vain += 1;
-        let (least, most) = (usual / 2, usual * 3 / 2);
+        let least = usual / 2;
+        let most = usual * 3 / 2;
         let mut rng = self.host.rng("client_pause", self.id << 32 | self.requests);
         let ns = rng.between(least.as_nanos() as u64, most.as_nanos() as u64);
         let clock = self.host.clock();
@@ -280,7 +283,8 @@ impl Asker {
     fn send_copy(&self, twice: Twice, id: u64, request: &Request) {
         let nodes = &self.members.all;
         let to = (self.target + usize::from(twice.elsewhere)) % nodes.len();
-        let (addr, frame) = (nodes[to].client_addr.clone(), encode_request(id, request));
+        let addr = nodes[to].client_addr.clone();
+        let frame = encode_request(id, request);
         let host = self.host.clone();
         let copy = async move {
             let clock = host.clock();

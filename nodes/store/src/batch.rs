@@ -78,7 +78,9 @@ impl Writes {
         own: &Own,
         (table, peers): (&SharedTable, u64),
     ) -> (Writes, Option<impl Future<Output = ()> + Send + 'static>) {
-        let (host, thread, raft) = (host.clone(), thread.clone(), raft.clone());
+        let host = host.clone();
+        let thread = thread.clone();
+        let raft = raft.clone();
         let encoding = own.encoding;
         let table = table.clone();
         let acked_early = Plants::of(&host).batch_acked_before_applied;
@@ -113,7 +115,8 @@ impl Writes {
             return;
         }
         let Write { outbox, id, .. } = &write;
-        let (outbox, id) = (outbox.clone(), *id);
+        let outbox = outbox.clone();
+        let id = *id;
         let told = move |reply| outbox.push(id, reply);
         if self.encoding == Encoding::Raw {
             return self.propose(write, told);
@@ -274,7 +277,8 @@ mod tests {
     fn write(id: u64, len: usize) -> Write {
         let by = By { session: 1, sequence: id, client: 1, op: id };
         let value = Bytes::from(vec![0; len]);
-        let (outbox, act) = (Outbox::default(), Act::Put);
+        let outbox = Outbox::default();
+        let act = Act::Put;
         Write { outbox, id, by, act, key: Bytes::new(), value }
     }
 

@@ -34,8 +34,10 @@ struct Inner {
 impl Buffers {
     /// Pooled buffers, or fresh ones.
     pub(crate) fn new(host: &Host, own: &Own) -> Buffers {
-        let (largest, pool) = (AtomicU64::new(0), Mutex::new(None));
-        let (memory, fresh) = (host.memory(), own.buffers == config::Buffers::Fresh);
+        let largest = AtomicU64::new(0);
+        let pool = Mutex::new(None);
+        let memory = host.memory();
+        let fresh = own.buffers == config::Buffers::Fresh;
         let width = if own.strings == config::Strings::Utf16 { 2 } else { 1 };
         Buffers(Arc::new(Inner { memory, fresh, width, largest, pool }))
     }

@@ -189,7 +189,8 @@ impl Client {
         if from.len().max(to.len()) > MAX_KEY {
             return Listing::Fail(TOO_LONG);
         }
-        let (from, to) = (Bytes::copy_from_slice(from), Bytes::copy_from_slice(to));
+        let from = Bytes::copy_from_slice(from);
+        let to = Bytes::copy_from_slice(to);
         let patience = self.asker.patience(within);
         let asked = self.asker.ask(&Request::Range { from, to, limit }, patience).await;
         match asked.reply {
@@ -291,7 +292,8 @@ impl Client {
                 Err(why) => return Outcome::Fail(why),
             };
             let by = By { session, sequence, client: self.id, op };
-            let (key, value) = (key.clone(), value.clone());
+            let key = key.clone();
+            let value = value.clone();
             let asked = self.asker.ask(&Request::Do { by, act, key, value }, patience).await;
             if asked.reply == Some(Reply::NoSession) {
                 self.session = None;

@@ -51,7 +51,8 @@ impl By {
     }
 
     pub(crate) fn decode(n: &mut Numbers<'_>) -> Option<By> {
-        let (session, sequence) = (n.u64()?, n.u64()?);
+        let session = n.u64()?;
+        let sequence = n.u64()?;
         Some(By { session, sequence, client: n.u64()?, op: n.u64()? })
     }
 }
@@ -140,7 +141,8 @@ impl Command {
             let limit = n.u64()?;
             return n.0.is_empty().then_some((Command::Open { limit }, n.0));
         }
-        let (by, crc) = (By::decode(&mut n)?, n.u32()?);
+        let by = By::decode(&mut n)?;
+        let crc = n.u32()?;
         let form = match kind & !ACTS {
             0 => Form::Plain,
             TEXT => Form::Text,
@@ -274,7 +276,8 @@ pub(crate) mod tests {
     #[test]
     fn what_a_later_version_may_say_is_not_known() {
         let open = Command::Open { limit: 3 }.encode();
-        let (by, key) = (By { session: 1, sequence: 1, client: 1, op: 1 }, Bytes::new());
+        let by = By { session: 1, sequence: 1, client: 1, op: 1 };
+        let key = Bytes::new();
         let put = Command::Do { by, act: Act::Put, form: Form::Plain, crc: 0, key }.encode();
         let of_kind = |kind: u8| [&[kind], &put[1..]].concat();
         assert!([&open, &put, &of_kind(3)].into_iter().all(|known| Command::is_known(known)));

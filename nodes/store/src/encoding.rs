@@ -46,7 +46,8 @@ pub(crate) fn encode(encoding: Encoding, value: Bytes) -> Encoded {
     match encoding {
         Encoding::Json if !value.is_empty() => {
             let body = Bytes::from(to_text(&value));
-            let (body_crc, kept_crc) = (host::crc::of(&body), host::crc::of(&value));
+            let body_crc = host::crc::of(&body);
+            let kept_crc = host::crc::of(&value);
             Encoded { form: Form::Text, body, body_crc, kept_crc }
         }
         Encoding::Lz4 if !value.is_empty() && value.len() <= LONGEST as usize => {

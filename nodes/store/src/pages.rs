@@ -212,7 +212,8 @@ impl Pages {
 
     async fn stops_within(&self, pause: Duration) -> bool {
         let clock = self.host.clock();
-        let (mut stopping, mut pause) = (pin!(self.host.stopping()), pin!(clock.sleep(pause)));
+        let mut stopping = pin!(self.host.stopping());
+        let mut pause = pin!(clock.sleep(pause));
         poll_fn(|cx| match stopping.as_mut().poll(cx) {
             Poll::Ready(()) => Poll::Ready(true),
             Poll::Pending => pause.as_mut().poll(cx).map(|_| false),
@@ -222,7 +223,8 @@ impl Pages {
 
     /// Reads all of the data file, as a snapshot does.
     pub(crate) async fn read_all(&self) -> io::Result<()> {
-        let (mut at, end) = (0, self.data.len().await?);
+        let mut at = 0;
+        let end = self.data.len().await?;
         while at < end {
             let piece = self.data.read_at(at, PIECE.min(end - at)).await?;
             if piece.is_empty() {

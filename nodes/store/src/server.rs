@@ -126,7 +126,8 @@ impl Node {
     /// Ends all connections once their last replies have left, or have had the time to.
     async fn close(&self) {
         let open = std::mem::take(&mut *self.open.lock());
-        let (mut outboxes, mut replying) = (Vec::new(), Vec::new());
+        let mut outboxes = Vec::new();
+        let mut replying = Vec::new();
         for connection in open.into_values() {
             connection.receiving.cancel();
             connection.outbox.finish();
@@ -221,8 +222,11 @@ fn serve(node: &Arc<Node>, outbox: &Outbox, id: u64, request: Request) {
         Request::Change(target) => change(node, outbox, id, target),
         Request::Status => {
             let table = node.table.lock();
-            let (index, hash, keys) = (table.index, table.hash(), table.keys());
-            let (me, leader) = (node.members.me, node.raft.leader(GROUP));
+            let index = table.index;
+            let hash = table.hash();
+            let keys = table.keys();
+            let me = node.members.me;
+            let leader = node.raft.leader(GROUP);
             outbox.push(id, Reply::Status { me, leader, index, hash, keys });
         }
     }
@@ -242,7 +246,8 @@ fn read(
     id: u64,
     look: impl FnOnce(&SharedTable) -> Reply + Send + 'static,
 ) {
-    let (outbox, table) = (outbox.clone(), node.table.clone());
+    let outbox = outbox.clone();
+    let table = node.table.clone();
     node.raft.read_with(GROUP, move |outcome| {
         outbox.push(id, outcome.map_or_else(refusal, |()| look(&table)));
     });
@@ -338,7 +343,8 @@ fn look_up(table: &SharedTable, key: &[u8]) -> Reply {
 /// At most `limit` items and, but for a single longer one, `most` bytes.
 fn list(shared: &SharedTable, from: &[u8], to: &[u8], limit: u32, most: u64) -> Reply {
     let table = shared.lock();
-    let (mut items, mut bytes) = (Vec::new(), 0);
+    let mut items = Vec::new();
+    let mut bytes = 0;
     for (key, item) in table.range(from, to) {
         bytes += Item::len(key, item.len());
         if items.len() >= limit as usize || (bytes > most && !items.is_empty()) {
@@ -347,7 +353,9 @@ fn list(shared: &SharedTable, from: &[u8], to: &[u8], limit: u32, most: u64) -> 
         if shared.buffers.take_text("reply", item.len()).is_err() {
             return Reply::Busy;
         }
-        let (version, client, op) = (item.version, item.client, item.op);
+        let version = item.version;
+        let client = item.client;
+        let op = item.op;
         let Some(value) = item.value() else {
             return Reply::Refused { rule: Rule::Unreadable };
         };

@@ -137,7 +137,9 @@ impl Sessions {
         let mut n = Numbers(bytes);
         let mut last = 0;
         while !n.0.is_empty() {
-            let (id, sequence, used) = (n.u64()?, n.u64()?, n.u64()?);
+            let id = n.u64()?;
+            let sequence = n.u64()?;
+            let used = n.u64()?;
             let answer = Answer::decode(&mut n)?;
             let in_order = last < id && id <= used && used <= index;
             if !in_order || sessions.by_use.contains_key(&used) {

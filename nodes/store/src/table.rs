@@ -181,7 +181,8 @@ impl Table {
                 match standing {
                     Standing::Last(answer) if !self.plants.session_forgotten => {
                         self.sessions.touch(by.session, index);
-                        let (session, op) = (by.session, by.sequence);
+                        let session = by.session;
+                        let op = by.sequence;
                         let said = Some(StoreEvent::Repeated { session, op, index });
                         return Outcome { answer, said };
                     }
@@ -283,7 +284,9 @@ impl Table {
         let mut reader = Reader::new(image);
         let head = reader.take(HEAD)?;
         let mut n = Numbers(&head);
-        let (count, index, sessions) = (items(n.u64()?)?, n.u64()?, n.u64()?);
+        let count = items(n.u64()?)?;
+        let index = n.u64()?;
+        let sessions = n.u64()?;
         let sessions = reader.take(sessions.checked_mul(session::LEN as u64)?)?;
         let sessions = Sessions::decode(&sessions, index)?;
         let mut table = Table { sessions, index, deltas_from: index, plants, ..Table::default() };
@@ -324,8 +327,12 @@ fn put_item(image: &mut Image, flat: &mut BytesMut, key: &Bytes, item: &Item) {
 fn take_item(reader: &mut Reader<'_>, versions: RangeInclusive<u64>) -> Option<(Bytes, Item)> {
     let head = reader.take(ITEM_HEAD as u64)?;
     let mut n = Numbers(&head);
-    let (key_len, kept_len, crc) = (n.u32()?, n.u32()?, n.u32()?);
-    let (version, client, op) = (n.u64()?, n.u64()?, n.u64()?);
+    let key_len = n.u32()?;
+    let kept_len = n.u32()?;
+    let crc = n.u32()?;
+    let version = n.u64()?;
+    let client = n.u64()?;
+    let op = n.u64()?;
     let packed = match key_len & PACKED {
         0 => 0,
         _ => Numbers(&reader.take(PACKED_HEAD as u64)?).u32()?,

@@ -8,7 +8,8 @@ use proptest::prelude::*;
 fn command(session: u64, sequence: u64, act: Act, key: &str, value: &[u8]) -> (Vec<u8>, Bytes) {
     let by = By { session, sequence, client: 1, op: sequence };
     let value = Bytes::copy_from_slice(value);
-    let (crc, key) = (crc32fast::hash(&value), Bytes::copy_from_slice(key.as_bytes()));
+    let crc = crc32fast::hash(&value);
+    let key = Bytes::copy_from_slice(key.as_bytes());
     (Command::Do { by, act, form: Form::Plain, crc, key }.encode(), value)
 }
 
@@ -221,7 +222,8 @@ proptest! {
         let mut table = opened(Plants::default());
         table.begin_deltas();
         let mut other = Table::read(table.image().data(), Plants::default()).unwrap();
-        let (mut since, mut sum) = (table.index, 0);
+        let mut since = table.index;
+        let mut sum = 0;
         for (i, (kind, key, len)) in steps.iter().enumerate() {
             let act = if *kind == 0 { Act::Delete } else { Act::Put };
             ask(&mut table, i as u64 + 1, act, &format!("key{key}"), &vec![*key; *len]);

@@ -284,7 +284,8 @@ fn seal(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
 fn unseal(frame: &Chunks) -> Option<Reader<'_>> {
     let mut reader = Reader::new(frame);
     let expected = Numbers(&reader.array::<SUM>()?).u32()?;
-    let (mut sum, mut skip) = (crc32fast::Hasher::new(), SUM);
+    let mut sum = crc32fast::Hasher::new();
+    let mut skip = SUM;
     for part in frame.parts() {
         let here = skip.min(part.len());
         if here == 0 {
@@ -379,7 +380,8 @@ pub(crate) fn decode_request(frame: &Chunks) -> Option<(u64, Request)> {
         10 => {
             let flags = reader.array::<1>()?[0];
             let index = Numbers(&reader.array::<8>()?).u64()?;
-            let (voters, learners) = (take_ids(&mut reader)?, take_ids(&mut reader)?);
+            let voters = take_ids(&mut reader)?;
+            let learners = take_ids(&mut reader)?;
             if flags > 3 {
                 return None;
             }
@@ -486,13 +488,17 @@ pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
 fn take_items(reader: &mut Reader<'_>) -> Option<Reply> {
     let head = reader.array::<5>()?;
     let mut n = Numbers(&head);
-    let (more, count) = (n.u8()?, n.u32()?);
+    let more = n.u8()?;
+    let count = n.u32()?;
     // An item is never shorter than its head, so a count that lies is found out early.
     let mut items = Vec::new();
     for _ in 0..count {
         let head = reader.take(ITEM_HEAD - 2)?;
         let mut n = Numbers(&head);
-        let (version, client, op, len) = (n.u64()?, n.u64()?, n.u64()?, n.u32()?);
+        let version = n.u64()?;
+        let client = n.u64()?;
+        let op = n.u64()?;
+        let len = n.u32()?;
         let key = take_key(reader)?;
         items.push(Item { key, version, client, op, value: reader.take(len.into())? });
     }

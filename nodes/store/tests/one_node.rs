@@ -27,7 +27,8 @@ struct Bench {
 
 impl Bench {
     fn new(name: &str, settings: &[(&str, &str)]) -> Bench {
-        let (dir, members) = (folder(name), members(1));
+        let dir = folder(name);
+        let members = members(1);
         let node = boot(&members, 1, &dir, &config(settings));
         let outside = Machine::builder("client", dir.join("client")).start().unwrap();
         Bench { node, outside, members, dir }
@@ -121,7 +122,8 @@ fn every_command_does_what_it_says() {
 #[test]
 fn a_session_that_made_room_is_replaced() {
     let bench = Bench::new("sessions", &[("max_sessions", "1")]);
-    let (mut one, mut other) = (bench.client(1), bench.client(2));
+    let mut one = bench.client(1);
+    let mut other = bench.client(2);
     block_on(async {
         for op in 0..5 {
             version(one.put(b"one", op, Bytes::new(), WITHIN).await);
@@ -186,7 +188,8 @@ fn a_stop_ends_connections_after_their_replies() {
 
 #[test]
 fn a_command_of_a_later_version_ends_the_node() {
-    let (dir, members) = (folder("later"), Members { me: 1, ..members(1) });
+    let dir = folder("later");
+    let members = Members { me: 1, ..members(1) };
     let config = store::Config::default();
     let machine = || Machine::builder("n1", dir.join("n1")).start().unwrap();
     let node = machine();

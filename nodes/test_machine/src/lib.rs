@@ -239,7 +239,8 @@ pub fn at_once<T>(work: impl Future<Output = T>) -> Option<T> {
 
 impl Inode {
     fn lose(&mut self, loss: Loss) {
-        let (same, len) = (self.durable.len(), self.bytes.len());
+        let same = self.durable.len();
+        let len = self.bytes.len();
         let prefix = self.bytes.starts_with(&self.durable);
         if prefix {
             let keep = same + (loss.bytes % (len - same + 1) as u64) as usize;
@@ -318,7 +319,8 @@ impl State {
             }
             Op::WriteAt { file, extents, .. } => {
                 for (at, data) in extents {
-                    let (at, data) = (at as usize, data.to_bytes());
+                    let at = at as usize;
+                    let data = data.to_bytes();
                     let durable = self.inode(file).durable.len();
                     self.overwritten += durable.saturating_sub(at).min(data.len()) as u64;
                     let bytes = &mut self.inode(file).bytes;

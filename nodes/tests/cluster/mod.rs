@@ -86,7 +86,8 @@ impl Cluster {
         let member = |id: u64| Member::new(id, addr(7000 + id), addr(8000 + id));
         let members = Members { me: 0, all: (1..=count).map(member).collect() };
         let table = |m: &Member| {
-            let (peer, client) = (&m.peer_addr, &m.client_addr);
+            let peer = &m.peer_addr;
+            let client = &m.client_addr;
             format!("[[member]]\nid = {}\npeer = \"{peer}\"\nclient = \"{client}\"\n", m.id)
         };
         let tables: String = members.all.iter().map(table).collect();
@@ -182,7 +183,8 @@ impl Cluster {
     /// Puts that all must succeed.
     pub fn put_all(&self, client: &mut Client, ops: Range<u64>) {
         for op in ops {
-            let (key, value) = (format!("{}/{op:08}", client.id()), value(client.id(), op));
+            let key = format!("{}/{op:08}", client.id());
+            let value = value(client.id(), op);
             let put = self.runtime.block_on(client.put(key.as_bytes(), op, value, PATIENCE));
             assert!(matches!(put, Outcome::Ok { .. }), "{key}: {put:?}");
         }

@@ -380,7 +380,8 @@ pub fn seeds(text: &str) -> Result<Range<u64>, String> {
     if to.starts_with('=') {
         return Err("seeds are half-open: A..B runs A up to but not including B".to_string());
     }
-    let (from, to) = (seed(from)?, seed(to)?);
+    let from = seed(from)?;
+    let to = seed(to)?;
     if from >= to {
         return Err(format!("{from}..{to} holds no seed; B must be greater than A"));
     }

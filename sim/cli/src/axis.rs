@@ -39,16 +39,19 @@ impl Axis {
     /// An axis for these values, on which `beside`, the ends of their intervals, has room as well.
     pub fn of(values: &[f64], beside: &[f64]) -> Axis {
         let finite = |from: &[f64]| from.iter().copied().filter(|v| v.is_finite()).collect();
-        let (values, beside): (Vec<f64>, Vec<f64>) = (finite(values), finite(beside));
+        let values: Vec<f64> = finite(values);
+        let beside: Vec<f64> = finite(beside);
         let all = || values.iter().chain(&beside).copied();
-        let (least, most) = (all().fold(f64::MAX, f64::min), all().fold(f64::MIN, f64::max));
+        let least = all().fold(f64::MAX, f64::min);
+        let most = all().fold(f64::MIN, f64::max);
         if least > most {
             return Axis { least: 0.0, most: 1.0, kind: Kind::Even(0.5) };
         }
         let positive = values.iter().copied().filter(|v| *v > 0.0).fold(f64::MAX, f64::min);
         let greatest = values.iter().copied().fold(0.0, f64::max);
         if least >= 0.0 && greatest >= positive * DECADES {
-            let (from, most) = (round_below(positive), round_above(most));
+            let from = round_below(positive);
+            let most = round_above(most);
             return Axis {
                 least: if least < from { 0.0 } else { from },
                 most,

@@ -64,8 +64,13 @@ fn number() -> clap::builder::RangedU64ValueParser<u64> {
 impl Args {
     /// What `run --why` asks for.
     pub fn of_run(args: &crate::args::Run) -> Args {
-        let (branches, rungs, rounds, budget) = (20, 8, 2, Duration::from_secs(60));
-        let (scenario, seed, changes) = (args.scenario.clone(), args.seed, args.changes.clone());
+        let branches = 20;
+        let rungs = 8;
+        let rounds = 2;
+        let budget = Duration::from_secs(60);
+        let scenario = args.scenario.clone();
+        let seed = args.seed;
+        let changes = args.changes.clone();
         Args { scenario, seed, branches, rungs, rounds, budget, changes, format: Format::Human }
     }
 }
@@ -158,7 +163,8 @@ pub fn find(
     };
     let from = host::unit::nanos(scenario.head.boot).min(violation.at_ns);
     let mut progress = Progress::new("cause", args.rungs + (args.rounds - 1) * args.rungs);
-    let (begun, mut done) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut done = 0;
     let late = AtomicBool::new(false);
     let searched =
         search(&case, (from, violation.at_ns), (args.rungs, args.rounds), &late, &mut |_| {
@@ -211,7 +217,8 @@ impl Found {
                 }
             }),
             Some((from, to)) => {
-                let (a, b) = (instant(from), instant(to));
+                let a = instant(from);
+                let b = instant(to);
                 text.push_str(&format!("\n  Between {a} and {b} s\n"));
                 text.push_str(&happened(outcome, from, to, paint));
                 text.extend(
@@ -247,7 +254,9 @@ fn scale() -> String {
 /// The share as `#`, and its interval as `-` around it.
 fn bar(share: f64, low: f64, high: f64) -> String {
     let place = |x: f64| ((x * BAR as f64).round() as usize).min(BAR);
-    let (full, low, high) = (place(share), place(low), place(high));
+    let full = place(share);
+    let low = place(low);
+    let high = place(high);
     let cell = |i: usize| match i {
         i if i < full && i >= low => '+',
         i if i < full => '#',

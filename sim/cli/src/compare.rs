@@ -158,7 +158,8 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
 impl Comparison<'_> {
     /// Adds table after table.
     fn all(&self, machine: &mut Constants, all: &mut Vec<Both>) -> Result<(), Failure> {
-        let (args, none) = (self.args, Change::default());
+        let args = self.args;
+        let none = Change::default();
         let mut changes = vec![
             Change { syncs: args.slower_syncs, ..none },
             Change { links: args.slower_links, ..none },
@@ -194,7 +195,8 @@ impl Comparison<'_> {
             value,
             rate,
         };
-        let (mut survey, mut real) = (Survey::default(), Vec::new());
+        let mut survey = Survey::default();
+        let mut real = Vec::new();
         for run in 0..self.args.runs {
             survey.latencies(&plan, self.args.steady / 2, self.stop)?;
             real.push(self.real_run(Change::default(), run)?);

@@ -155,7 +155,9 @@ mod tests {
     #[test]
     fn a_state_is_a_role_with_what_was_just_said_and_what_lies_on_it() {
         let line = |at, host: &str, word| {
-            let (host, text, marks) = (host.to_string(), String::new(), vec!['.', 'L']);
+            let host = host.to_string();
+            let text = String::new();
+            let marks = vec!['.', 'L'];
             Line { at, host, source: "raft", word, text, weight: Weight::Story, marks }
         };
         let fault = |kind: &str, at, lasts| Fired {

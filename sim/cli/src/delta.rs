@@ -9,7 +9,8 @@ pub fn delta(before: &str, after: &str) -> Option<String> {
     if before == after {
         return None;
     }
-    let (a, b): (Vec<&str>, Vec<&str>) = (before.lines().collect(), after.lines().collect());
+    let a: Vec<&str> = before.lines().collect();
+    let b: Vec<&str> = after.lines().collect();
     let mut common = vec![vec![0u32; b.len() + 1]; a.len() + 1];
     for i in (0..a.len()).rev() {
         for j in (0..b.len()).rev() {
@@ -20,7 +21,9 @@ pub fn delta(before: &str, after: &str) -> Option<String> {
             };
         }
     }
-    let (mut i, mut j, mut marked) = (0, 0, Vec::new());
+    let mut i = 0;
+    let mut j = 0;
+    let mut marked = Vec::new();
     while i < a.len() || j < b.len() {
         if i < a.len() && j < b.len() && a[i] == b[j] {
             marked.push((' ', a[i]));
@@ -41,7 +44,8 @@ fn with_context(marked: &[(char, &str)]) -> String {
         let window = &marked[at.saturating_sub(2)..(at + 3).min(marked.len())];
         window.iter().any(|(mark, _)| *mark != ' ')
     };
-    let (mut out, mut skipped) = (String::new(), false);
+    let mut out = String::new();
+    let mut skipped = false;
     for (at, (mark, line)) in marked.iter().enumerate() {
         if near(at) {
             out.push_str(&format!("{mark} {line}\n"));

@@ -97,7 +97,8 @@ pub fn diff(session: &Session, args: &Args) -> Result<i32, Failure> {
 /// The words of A and those of B: options belong to what they follow.
 fn split(words: &[String]) -> Result<[Typed; 2], Failure> {
     let mut sides: Vec<Vec<&String>> = Vec::new();
-    let (mut rest, mut sets) = (words.iter(), false);
+    let mut rest = words.iter();
+    let mut sets = false;
     while let Some(word) = rest.next() {
         if !word.starts_with("--") {
             match sides.last_mut() {
@@ -186,7 +187,8 @@ fn entries(session: &Session, sides: &[Side; 2]) -> Result<([Vec<Entry>; 2], [u6
             (Side::Run { .. }, None) => unreachable!("a run has an outcome"),
         })
     };
-    let ((a, all_a), (b, all_b)) = (one(&sides[0])?, one(&sides[1])?);
+    let (a, all_a) = one(&sides[0])?;
+    let (b, all_b) = one(&sides[1])?;
     Ok(([a, b], [all_a, all_b]))
 }
 

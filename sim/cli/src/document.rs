@@ -102,7 +102,9 @@ fn all_rows(done: &Done) -> String {
     };
     let line = |j: &Judged| {
         let (simulated, interval) = j.shown();
-        let (claim, value, note) = (&j.row.claim, &j.row.value, &j.row.note);
+        let claim = &j.row.claim;
+        let value = &j.row.value;
+        let note = &j.row.note;
         let words = [j.row.provenance.word(), j.row.role.word()];
         let rests = j.constants.join(", ");
         let cells: [&str; 10] = [
@@ -137,7 +139,8 @@ fn section(layout: &str, done: &Done) -> String {
         cells.map(str::to_string).to_vec()
     };
     for j in &done.rows {
-        let (row, words) = (&j.row, [j.row.role.word(), j.row.provenance.word()]);
+        let row = &j.row;
+        let words = [j.row.role.word(), j.row.provenance.word()];
         made_of.push_str(&format!("{} {} {} {words:?}\n", row.row, row.claim, row.note));
         made_of.push_str(&format!("{:?} {}\n", j.constants, j.scenario.claims.seeds));
     }

@@ -175,7 +175,8 @@ fn alike(a: &Field, b: &Field) -> bool {
 fn entries(registry: &'static Registry) -> Vec<Entry> {
     let mut all = Vec::new();
     for node in &registry.nodes {
-        let (fields, more) = (node.fields.clone(), promised(node));
+        let fields = node.fields.clone();
+        let more = promised(node);
         all.push(Entry { fields, more, ..plain("node", node.word, node.about) });
         all.extend(node.plants.iter().map(|(plant, about)| {
             let about = format!("{about}. A deliberate defect of node `{}`.", node.word);
@@ -210,7 +211,8 @@ fn entries(registry: &'static Registry) -> Vec<Entry> {
 
 /// A word of which there is only a sentence to be said.
 fn plain(kind: &str, word: &'static str, about: &str) -> Entry {
-    let (kind, about) = (kind.to_string(), about.to_string());
+    let kind = kind.to_string();
+    let about = about.to_string();
     Entry { kind, word, about, ..Entry::default() }
 }
 
@@ -228,7 +230,8 @@ fn others(registry: &'static Registry) -> Vec<Entry> {
         }));
     }
     all.extend(registry.calibrations.iter().map(|work| {
-        let (kind, about) = (work.kind, work.about);
+        let kind = work.kind;
+        let about = work.about;
         let about =
             format!("{about} A profile prices it under [cost.{kind}]; `calibrate` measures it.");
         plain("kind of work", kind, &about)
@@ -262,7 +265,8 @@ fn promised(node: &registry::Word<Boot>) -> String {
 
 /// The events that a fault can wait for, by who records them: nodes may share some.
 pub fn events(registry: &'static Registry) -> Vec<(Vec<&'static str>, Vec<&'static str>)> {
-    let (mut groups, mut seen) = (Vec::<(Vec<&str>, Vec<&str>)>::new(), BTreeSet::new());
+    let mut groups = Vec::<(Vec<&str>, Vec<&str>)>::new();
+    let mut seen = BTreeSet::new();
     for word in registry.event_words().into_iter().filter(|word| seen.insert(*word)) {
         let nodes = registry.nodes.iter().filter(|n| n.events.concat().contains(&word));
         let mut who: Vec<&str> = nodes.map(|n| n.word).collect();

@@ -112,7 +112,8 @@ impl Findings {
             writable(path, own.unwrap_or(ending))?;
         }
         let known = args.known.as_deref().map(kind::read).transpose()?.unwrap_or_default();
-        let (root, home) = (session.root(), session.registry.home());
+        let root = session.root();
+        let home = session.registry.home();
         Ok(Findings { args: args.clone(), several, known, root, home, suites: Vec::new() })
     }
 

@@ -168,11 +168,13 @@ pub fn fit(
         let text = format!("--fit-on: runs of `{on}` do not all come to {}", names.join(" and "));
         return Err(Failure::data(text));
     }
-    let (sets, values) = (task.sets(&at), task.values(&at));
+    let sets = task.sets(&at);
+    let values = task.values(&at);
     let profile = task.scenario.head.profile.0.clone();
     let constants = task.constants.iter().zip(values);
     let constants = constants.map(|(c, now)| (c.name.clone(), c.value.clone(), now)).collect();
-    let (on, rows) = (on.to_string(), task.rows);
+    let on = on.to_string();
+    let rows = task.rows;
     Ok(Some(Fitted { profile, on, constants, sets, rows, trials }))
 }
 
@@ -204,7 +206,8 @@ impl Fitted {
 
     /// What was fitted, for people.
     pub fn told(&self) -> String {
-        let (rows, trials) = (self.rows.len(), self.trials);
+        let rows = self.rows.len();
+        let trials = self.trials;
         let mut text = format!("fitted on {rows} rows of {} by {trials} trials:\n", self.on);
         for (name, before, now) in &self.constants {
             text.push_str(&format!("  {name} = {now}   # {before} in {}\n", self.profile));
@@ -220,13 +223,16 @@ impl Fitted {
 
     /// A profile's text with what was fitted in the place of what was there.
     fn rewritten(&self, text: &str) -> String {
-        let (mut out, mut now, mut skips) = (String::new(), None, false);
+        let mut out = String::new();
+        let mut now = None;
+        let mut skips = false;
         let rows: Vec<String> = self.rows.iter().map(|row| format!("\"{row}\"")).collect();
         for line in text.lines() {
             if let Some(section) = line.strip_prefix('[').and_then(|l| l.strip_suffix(']')) {
                 now = self.constants.iter().find(|c| c.0 == section).map(|c| &c.2);
             }
-            let (value, fitted) = (line.starts_with("value ="), line.starts_with("fitted_on ="));
+            let value = line.starts_with("value =");
+            let fitted = line.starts_with("fitted_on =");
             match now {
                 _ if skips => {}
                 Some(now) if value => out.push_str(&format!("value = \"{now}\"\n")),
@@ -248,7 +254,8 @@ mod tests {
     #[test]
     fn a_profile_is_rewritten_where_it_was_fitted() {
         let constants = vec![("cost.row.per_mb".to_string(), "3ms".to_string(), "4ms".to_string())];
-        let (profile, on) = ("p".to_string(), "s".to_string());
+        let profile = "p".to_string();
+        let on = "s".to_string();
         let rows = BTreeSet::from(["000: B".to_string()]);
         let fitted = Fitted { profile, on, constants, sets: Vec::new(), rows, trials: 3 };
         let text = "[cores]\nvalue = \"4\"\nfitted_on = []\n[cost.row.per_mb]\nvalue = \"3ms\"\n\

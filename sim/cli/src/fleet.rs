@@ -112,7 +112,8 @@ impl<T: Tasks> Lane<'_, T> {
                 self.worker = None;
             }
             let Some(task) = self.tasks.next(&mut self.worker) else { return Ok(()) };
-            let (mut seeds, mut suspect) = (self.tasks.seeds(&task), None);
+            let mut seeds = self.tasks.seeds(&task);
+            let mut suspect = None;
             while !seeds.is_empty() && self.serve(&task, &mut seeds, &mut suspect)? {}
         }
         Ok(())
@@ -154,7 +155,8 @@ impl<T: Tasks> Lane<'_, T> {
                     return Ok(true);
                 }
             };
-            let (dead, wall) = (answer.is_err(), asked.elapsed());
+            let dead = answer.is_err();
+            let wall = asked.elapsed();
             self.tasks.hear(task, Heard { seed, worker, wall, answer }, &self.news)?;
             (seeds.start, asked) = (seed + 1, Instant::now());
             if dead {

@@ -84,7 +84,8 @@ impl Runs {
         let values: Vec<f64> =
             lines.iter().filter_map(|line| line["measures"][name].as_f64()).collect();
         let unit = lines.iter().find_map(|line| line["units"][name].as_str()).unwrap_or_default();
-        let (some, all) = (values.len(), lines.len());
+        let some = values.len();
+        let all = lines.len();
         match Spread::of(values) {
             Some(spread) if some == all => Measured::All(spread, unit.to_string()),
             _ => Measured::Some(some, all),
@@ -128,15 +129,18 @@ pub fn gather(
 ) -> Result<Option<Vec<Runs>>, Failure> {
     let mut ready = Vec::new();
     for order in orders {
-        let (launch, lines) = (launch(session, order)?, found(session, order)?);
+        let launch = launch(session, order)?;
+        let lines = found(session, order)?;
         ready.push(Ready { order, launch, lines });
     }
     let seeds = |o: &Order| o.seeds.end - o.seeds.start;
-    let (total, most) = (orders.iter().map(seeds).sum(), orders.iter().map(seeds).max());
+    let total = orders.iter().map(seeds).sum();
+    let most = orders.iter().map(seeds).max();
     let workers = usize::try_from(most.unwrap_or_default()).unwrap_or(jobs).clamp(1, jobs.max(1));
     let progress = Progress::runs(name, total);
     let told = Mutex::new(Told { progress, done: 0, failed: 0 });
-    let (stop, queue) = (interrupt.stop(), Mutex::new(ready.into_iter().enumerate()));
+    let stop = interrupt.stop();
+    let queue = Mutex::new(ready.into_iter().enumerate());
     let lane = || {
         let mut all = Vec::new();
         while !stop.load(Ordering::SeqCst) {
@@ -164,10 +168,12 @@ impl Ready<'_> {
     fn run(self, jobs: usize, told: &Mutex<Told>, stop: &AtomicBool) -> Result<Runs, Failure> {
         let Ready { order, launch, lines } = self;
         let fleet = Fleet { launch, jobs, stop };
-        let (mut runs, mut trouble) = (Runs { lines, ..Runs::default() }, None);
+        let mut runs = Runs { lines, ..Runs::default() };
+        let mut trouble = None;
         let there: BTreeSet<u64> = runs.lines.keys().copied().collect();
         locked(told).done += there.len() as u64;
-        let (name, seeds) = (&order.scenario.name, order.seeds.clone().into());
+        let name = &order.scenario.name;
+        let seeds = order.seeds.clone().into();
         let tasks = SeedTasks::new(name, seeds, there, None);
         fleet.run(&tasks, &mut |news| match news {
             News::Result((seed, line)) => {

@@ -91,7 +91,8 @@ impl Panel {
                 of.len() - 1
             })
         };
-        let (x, y) = (place(&mut self.xs, x), place(&mut self.ys, y));
+        let x = place(&mut self.xs, x);
+        let y = place(&mut self.ys, y);
         self.tiles.push((x, y, tile));
     }
 
@@ -161,9 +162,13 @@ impl Heat {
             "<rect x=\"{x}\" y=\"{y}\" width=\"{w}\" height=\"{h}\" fill=\"#{r:02x}{g:02x}{b:02x}\" \
              stroke=\"#fff\"/>"
         );
-        let (inset, light) = (4, if dark { " light" } else { "" });
+        let inset = 4;
+        let light = if dark { " light" } else { "" };
         let edge = |dashes: &str| {
-            let (x, y, w, h) = (x + inset, y + inset, w - 2 * inset, h - 2 * inset);
+            let x = x + inset;
+            let y = y + inset;
+            let w = w - 2 * inset;
+            let h = h - 2 * inset;
             format!(
                 "<rect x=\"{x}\" y=\"{y}\" width=\"{w}\" height=\"{h}\" fill=\"none\" \
                  stroke=\"#1f5fbf\" stroke-width=\"3\"{dashes}/>\n"
@@ -173,7 +178,8 @@ impl Heat {
             Mark::None => {}
             Mark::Best => body.push_str(&edge("")),
             Mark::Broken => {
-                let (right, low) = (x + w - 8, y + 16);
+                let right = x + w - 8;
+                let low = y + 16;
                 line(body, (right, low), &format!("end small{light}"), "x");
             }
         }
@@ -188,7 +194,9 @@ impl Heat {
             let share = |a: i64, b: i64| a + (b - a) * step / (STEPS - 1);
             let level = share(0, FULL);
             let [r, g, b] = colour(level);
-            let (x, y, w) = (left + step * TILE.0, top + LINE, TILE.0);
+            let x = left + step * TILE.0;
+            let y = top + LINE;
+            let w = TILE.0;
             let _ = writeln!(
                 body,
                 "<rect x=\"{x}\" y=\"{y}\" width=\"{w}\" height=\"{LINE}\" \
@@ -235,7 +243,8 @@ impl Heat {
         let at = |v: i64| {
             if self.log { log2(v.saturating_sub(least).max(0) as u64 + 1) } else { v - least }
         };
-        let (part, whole) = (i128::from(at(value)), i128::from(at(most)));
+        let part = i128::from(at(value));
+        let whole = i128::from(at(most));
         if whole == 0 { 0 } else { (part * i128::from(FULL) / whole) as i64 }
     }
 }
@@ -257,7 +266,8 @@ fn colour(level: i64) -> [i64; 3] {
     let span = FULL / (STOPS.len() as i64 - 1);
     let first = (level / span).clamp(0, STOPS.len() as i64 - 2) as usize;
     let within = level - first as i64 * span;
-    let (a, b) = (STOPS[first], STOPS[first + 1]);
+    let a = STOPS[first];
+    let b = STOPS[first + 1];
     std::array::from_fn(|i| a[i] + (b[i] - a[i]) * within / span)
 }
 
@@ -265,7 +275,8 @@ fn colour(level: i64) -> [i64; 3] {
 fn log2(n: u64) -> i64 {
     let whole = n.ilog2();
     // The fraction bit by bit: squaring doubles the logarithm.
-    let (mut x, mut fraction) = ((u128::from(n) << 32) >> whole, 0);
+    let mut x = (u128::from(n) << 32) >> whole;
+    let mut fraction = 0;
     for _ in 0..16 {
         x = (x * x) >> 32;
         fraction <<= 1;
@@ -294,7 +305,8 @@ mod tests {
     fn heat(values: &[i64], log: bool) -> Heat {
         let mut panel = Panel::new("p < q".to_string());
         for (i, value) in values.iter().enumerate() {
-            let (text, note) = (value.to_string(), String::new());
+            let text = value.to_string();
+            let note = String::new();
             let tile = Tile { value: Some(*value), text, note, mark: Mark::None };
             panel.put(format!("x{}", i % 3), format!("y{}", i / 3), tile);
         }

@@ -33,7 +33,8 @@ pub fn search(
     mut caught_by: impl FnMut(u64) -> Result<Option<Catch>, Failure>,
 ) -> Result<Option<Hunt>, Failure> {
     let begun = Instant::now();
-    let (mut run, mut caught) = (0, None);
+    let mut run = 0;
+    let mut caught = None;
     for seed in seeds {
         if stop() {
             return Ok(None);

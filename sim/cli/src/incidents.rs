@@ -140,8 +140,10 @@ fn pair(session: &Session, told: &Told, seed: u64, trace: Trace) -> Result<Pair,
         let options = Options { trace, ..Options::seed(seed) };
         run(scenario, session.registry, &options).map_err(|why| Failure::unrun(&told.name, why))
     };
-    let (scenario, cure) = (session.scenario(&told.name, &[])?, session.scenario(&told.cure, &[])?);
-    let (ill, cured) = (outcome(&scenario, trace)?, outcome(&cure, Trace::Off)?);
+    let scenario = session.scenario(&told.name, &[])?;
+    let cure = session.scenario(&told.cure, &[])?;
+    let ill = outcome(&scenario, trace)?;
+    let cured = outcome(&cure, Trace::Off)?;
     Ok(Pair { scenario, ill, cured })
 }
 
@@ -190,7 +192,8 @@ impl Entry {
     fn cells(&self) -> Vec<String> {
         let Told { name, report, symptoms, .. } = &self.told;
         let reported = vec![name.clone(), format!("{}: {}", report.system.0, lasting(report))];
-        let (mut ours, mut cure) = (symptoms.clone(), vec![report.remedy.0.clone()]);
+        let mut ours = symptoms.clone();
+        let mut cure = vec![report.remedy.0.clone()];
         match &self.pair {
             Some(Ok(pair)) => {
                 ours = pair.measured(&pair.ill);
@@ -228,7 +231,8 @@ fn list(entries: &[Entry], program: &str) -> String {
             [row(["reported", "ours", "cure"])].into_iter().chain(alike.iter().map(Entry::cells));
         text.push_str(&table(rows.collect(), 2, None));
     }
-    let (count, name) = (entries.len(), quoted(&first.told.name));
+    let count = entries.len();
+    let name = quoted(&first.told.name);
     text + &format!(
         "{count} listed. One of them, with its source and its story: {program} incidents {name}\n"
     )

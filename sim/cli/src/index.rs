@@ -38,7 +38,8 @@ pub fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Result<Str
     };
     let library = &session.library;
     let report = |name: String| {
-        let (file, title) = (format!("{name}.md"), library.document_title(&name));
+        let file = format!("{name}.md");
+        let title = library.document_title(&name);
         [link(&name, &file), title.unwrap_or_default(), closing(&read(&file))]
     };
     let reports = library.document_names().into_iter().map(report).collect();

@@ -152,7 +152,8 @@ pub fn judge(args: &Judge) -> Result<i32, Failure> {
     if args.watch && args.files.len() > 1 {
         return Err(Failure::usage("--watch follows one file"));
     }
-    let (options, mut tally) = (args.options(), Tally::new(args.format));
+    let options = args.options();
+    let mut tally = Tally::new(args.format);
     let mut codes = Vec::new();
     for file in &args.files {
         let reading = Reading::new(file, &options, &mut tally);

@@ -171,7 +171,8 @@ fn unreadable(
     let again = format!("{} run {} --plan {}", session.registry.program(), quoted(asked), {
         quoted(&file.display().to_string())
     });
-    let (status, why) = (Status::Unreadable, Some(failure.text));
+    let status = Status::Unreadable;
+    let why = Some(failure.text);
     Ok(Replayed { file, status, stale, renewed: false, check, why, code: exit::OK, again })
 }
 
@@ -278,7 +279,8 @@ fn one(
     let stale = differing(&expect.envelope, &now);
     let trial = Trial { session, file: &file, scenario, options, expect };
     let (outcome, weave) = trial.best(others(expect, !stale.is_empty(), manner.found))?;
-    let (alike, failed) = (trial.alike(&outcome), Kind::of(&outcome, &trial.scenario));
+    let alike = trial.alike(&outcome);
+    let failed = Kind::of(&outcome, &trial.scenario);
     let status = match (alike, expect.plants.is_empty(), &failed) {
         (true, true, _) => Status::Fails,
         (true, false, _) => Status::Caught,
@@ -429,7 +431,8 @@ pub fn envelope(root: &Path, scenario: &Scenario) -> Result<BTreeMap<String, Str
 /// Every Rust source below a folder; tests do not count.
 fn walk(folder: &Path, out: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy().into_owned();
         if path.is_dir() && name != "tests" && name != "target" {
             walk(&path, out);
         } else if name.ends_with(".rs") {
@@ -463,7 +466,8 @@ mod tests {
             plants: plants.iter().map(ToString::to_string).collect(),
             ..Expect::default()
         };
-        let (failure, plant) = (expect(&[]), expect(&["a"]));
+        let failure = expect(&[]);
+        let plant = expect(&["a"]);
         assert_eq!([&failure, &plant].map(|e| others(e, false, 1)), [0, 0]);
         assert_eq!([1, 4, 16, 1000].map(|found| others(&failure, true, found)), [16, 16, 4, 1]);
         assert_eq!(others(&plant, true, 1000), 16);

@@ -31,10 +31,13 @@ pub fn each<T: Send>(
     work: impl Fn(usize) -> T + Sync,
     mut hear: impl FnMut(usize, T),
 ) {
-    let (next, (tell, told)) = (AtomicUsize::new(0), mpsc::channel());
+    let next = AtomicUsize::new(0);
+    let (tell, told) = mpsc::channel();
     std::thread::scope(|scope| {
         for _ in 0..threads.min(pieces) {
-            let (tell, next, work) = (tell.clone(), &next, &work);
+            let tell = tell.clone();
+            let next = &next;
+            let work = &work;
             scope.spawn(move || {
                 while !stop() {
                     let piece = next.fetch_add(1, Ordering::Relaxed);
@@ -56,7 +59,8 @@ pub fn runs(
     wanted: &[(&Arc<Scenario>, Options)],
     interrupt: &Interrupt,
 ) -> Result<BTreeMap<usize, Outcome>, Failure> {
-    let (mut done, mut failed) = (BTreeMap::new(), 0);
+    let mut done = BTreeMap::new();
+    let mut failed = 0;
     let one = |i: usize| run(wanted[i].0, session.registry, &wanted[i].1);
     progress.tick(0, 0);
     let stop = || interrupt.stop().load(Ordering::Relaxed);
@@ -75,7 +79,8 @@ mod tests {
 
     #[test]
     fn every_piece_is_done_once_and_none_begins_after_the_end() {
-        let (mut heard, end) = (BTreeMap::new(), AtomicUsize::new(0));
+        let mut heard = BTreeMap::new();
+        let end = AtomicUsize::new(0);
         each(
             100,
             3,

@@ -167,8 +167,11 @@ type Place = (u64, usize);
 
 /// Where the last whole line of each seed lies, and whether the file is just these, in order.
 fn places(file: &File) -> io::Result<(BTreeMap<u64, Place>, bool)> {
-    let (mut reader, mut line) = (BufReader::new(file), Vec::new());
-    let (mut places, mut at, mut is_tidy) = (BTreeMap::new(), 0, true);
+    let mut reader = BufReader::new(file);
+    let mut line = Vec::new();
+    let mut places = BTreeMap::new();
+    let mut at = 0;
+    let mut is_tidy = true;
     while reader.read_until(b'\n', &mut line)? > 0 {
         let seed = whole_lines(&line, |(seed, _)| Some(seed)).0.pop();
         is_tidy &= seed > places.keys().next_back().copied();
@@ -227,7 +230,8 @@ pub fn readable(dir: &Path, envelope: &Value, latest: u64) -> Result<(), Failure
     if schema <= latest {
         return Ok(());
     }
-    let (dir, wrote) = (dir.display(), envelope["tool"].as_str().unwrap_or("unknown"));
+    let dir = dir.display();
+    let wrote = envelope["tool"].as_str().unwrap_or("unknown");
     Err(Failure::data(format!(
         "{dir}: holds results in format {schema}, written by version {wrote}; this program reads format \
          {latest}: use that version or a later one"
@@ -296,7 +300,8 @@ pub fn program() -> io::Result<String> {
         return Ok(name.clone());
     }
     let mut file = File::open(std::env::current_exe()?)?;
-    let (mut digest, mut buffer) = (Digest::default(), vec![0; 1 << 20]);
+    let mut digest = Digest::default();
+    let mut buffer = vec![0; 1 << 20];
     loop {
         let n = file.read(&mut buffer)?;
         if n == 0 {
@@ -339,7 +344,8 @@ fn parse(bytes: &[u8]) -> (Lines, usize) {
 
 /// What a reader makes of each whole line, a seed and an object, and how many lines were damaged.
 pub fn whole_lines<T>(bytes: &[u8], read: impl Fn((u64, String)) -> Option<T>) -> (Vec<T>, usize) {
-    let (mut lines, mut damaged) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut damaged = 0;
     for piece in bytes.split_inclusive(|b| *b == b'\n') {
         let line = piece.strip_suffix(b"\n").map(|line| line.strip_suffix(b"\r").unwrap_or(line));
         let line = line.and_then(|line| std::str::from_utf8(line).ok());
@@ -369,7 +375,8 @@ mod tests {
     fn a_folder_is_continued_only_under_its_own_envelope() {
         let dir = std::env::temp_dir().join(format!("wavetank-ledger-{}", std::process::id()));
         let _ = fs::remove_dir_all(&dir);
-        let (one, two) = (json!({"program": 1}), json!({"program": 2}));
+        let one = json!({"program": 1});
+        let two = json!({"program": 2});
         let mut first = Ledger::open(&dir, &one, Foreign::Refuse).unwrap();
         let locked = Ledger::open(&dir, &one, Foreign::Refuse).err().unwrap();
         assert_eq!(locked.code, exit::IO);
@@ -410,7 +417,9 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("wavetank-tidy-{}", std::process::id()));
         let mut ledger = Ledger::open(&dir, &json!({}), Foreign::Refuse).unwrap().ledger;
         let [a, b, c] = [0, 1, 2].map(|seed| seal(&sample(3)[&seed]));
-        let (a, b, c) = (a.as_str(), b.as_str(), c.as_str());
+        let a = a.as_str();
+        let b = b.as_str();
+        let c = c.as_str();
         for lines in [&[a, b, c][..], &[c, a, b], &[a, b, b, c], &["?\n", a, b, c], &[a, b, c, "{"]]
         {
             fs::write(&ledger.path, lines.concat()).unwrap();

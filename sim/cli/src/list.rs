@@ -34,7 +34,8 @@ pub fn list(session: &Session, args: &List) -> Result<i32, Failure> {
 }
 
 fn sections(session: &Session) -> [Section; 9] {
-    let (library, words) = (&session.library, session.registry);
+    let library = &session.library;
+    let words = session.registry;
     let titled = |names: Vec<String>, title: &dyn Fn(&str) -> Option<String>| {
         let title = |name: &str| title(name).unwrap_or_else(|| "(unreadable)".to_string());
         names.into_iter().map(|name| (name.clone(), title(&name))).collect()

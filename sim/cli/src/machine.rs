@@ -155,9 +155,10 @@ mod tests {
         base.set("disk_sync", "p0 1ms, p50 2ms, p99 8ms, p100 30ms").unwrap();
         base.set("link_latency", "p0 19ms, p50 20ms, p100 22ms").unwrap();
         let ms = |profile: Option<&str>, text: &str| {
-            let (profile, given) = (profile.map(String::from), Some(text.to_string()));
-            let (args, mut new) =
-                (MachineArgs { profile, rtt: given.clone(), fsync: given }, base.clone());
+            let profile = profile.map(String::from);
+            let given = Some(text.to_string());
+            let args = MachineArgs { profile, rtt: given.clone(), fsync: given };
+            let mut new = base.clone();
             for (name, value, _) in args.given(&base).unwrap() {
                 new.set(name, &value).unwrap();
             }

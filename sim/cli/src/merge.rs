@@ -202,7 +202,8 @@ fn union(args: &Merge) -> Result<Union, Failure> {
             continue;
         };
         if !alike(&union.envelope, &envelope) {
-            let (first, dir) = (union.parts[0].0.display(), dir.display());
+            let first = union.parts[0].0.display();
+            let dir = dir.display();
             return Err(Failure::data(format!(
                 "{dir}: holds a sweep of another program, scenario or options than {first}"
             )));
@@ -280,10 +281,12 @@ fn lost(Union { envelope, lines, parts, .. }: &Union, program: &str) -> Vec<Stri
         words.filter_map(Value::as_str).map(|word| format!(" {}", quoted(word))).collect();
     let one = |number| {
         let seeds = Seeds::of(range.clone(), Shard { number, of: shard.of });
-        let (had, all) = (there.get(&number).copied().unwrap_or(0), seeds.count());
+        let had = there.get(&number).copied().unwrap_or(0);
+        let all = seeds.count();
         let dir = parts.iter().find(|(_, part)| *part == seeds).map(|(dir, _)| dir.clone());
         let dir = dir.unwrap_or_else(|| sibling(first, shard.number, number));
-        let (shard, dir) = (seeds.shard, quoted(&dir.display().to_string()));
+        let shard = seeds.shard;
+        let dir = quoted(&dir.display().to_string());
         let again = format!("{program} sweep{typed} --seeds {range:?} --shard {shard} --out {dir}");
         (had < all).then(|| {
             format!("shard {shard} has {} of {} seeds:  {again}", grouped(had), grouped(all))

@@ -41,7 +41,8 @@ impl OtherBuild {
 
     /// A line for people.
     pub fn told(&self, dir: &Path, scenario: &str) -> String {
-        let (dir, version) = (dir.display(), &self.origin.version);
+        let dir = dir.display();
+        let version = &self.origin.version;
         let differs = match self.differs.as_deref() {
             Some([]) => String::new(),
             Some(keys) => {

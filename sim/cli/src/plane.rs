@@ -62,7 +62,8 @@ struct Point {
 /// Draws points; the names of the two columns have their units with them.
 fn front_text([x, y]: [&str; 2], points: &[Point]) -> String {
     let values = |of: fn(&Point) -> f64| points.iter().map(of).collect::<Vec<_>>();
-    let (across, up) = (Axis::of(&values(|p| p.x), &[]), Axis::of(&values(|p| p.y), &[]));
+    let across = Axis::of(&values(|p| p.x), &[]);
+    let up = Axis::of(&values(|p| p.y), &[]);
     let place = |axis: &Axis, value: f64, places: usize| {
         (axis.at(value) * (places - 1) as f64).round() as usize
     };
@@ -91,7 +92,8 @@ fn front_text([x, y]: [&str; 2], points: &[Point]) -> String {
     // From the place of the lower left corner on.
     let mut below = String::new();
     for tick in across.ticks(COLUMNS / 10) {
-        let (word, at) = (written(tick), place(&across, tick, COLUMNS) + 1);
+        let word = written(tick);
+        let at = place(&across, tick, COLUMNS) + 1;
         let begin = at.saturating_sub(word.len() / 2);
         if below.is_empty() || begin > below.len() {
             below = format!("{below:begin$}{word}");

@@ -117,7 +117,8 @@ struct Board {
 pub fn plants(session: &Session, args: &Plants) -> Result<i32, Failure> {
     let length = (args.seeds.end - args.seeds.start) / RANGES;
     if length == 0 {
-        let (from, to) = (args.seeds.start, args.seeds.end);
+        let from = args.seeds.start;
+        let to = args.seeds.end;
         let text = format!("{from}..{to} cannot be cut into {RANGES} ranges; give more seeds");
         return Err(Failure::usage(text));
     }
@@ -149,7 +150,8 @@ pub fn plants(session: &Session, args: &Plants) -> Result<i32, Failure> {
         interrupt.stop().load(Ordering::SeqCst) || failed.load(Ordering::SeqCst) || late
     };
     let hunt = |unit: usize| {
-        let (range, plant) = ((unit / quarries.len()) as u64, unit % quarries.len());
+        let range = (unit / quarries.len()) as u64;
+        let plant = unit % quarries.len();
         let first = args.seeds.start + range * length;
         match quarries[plant].hunt(session, (range, first..first + length), args.guided, &stop) {
             Ok(Some(hunt)) => lock(&board).take(plant, hunt),
@@ -225,7 +227,8 @@ impl Quarry {
         guided: bool,
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<Option<Hunt>, Failure> {
-        let (first, mut fresh) = (seeds.start, seeds.start);
+        let first = seeds.start;
+        let mut fresh = seeds.start;
         let mut guide = Guide::default();
         search(range, seeds, stop, |_| {
             let (seed, branch) =
@@ -236,7 +239,8 @@ impl Quarry {
             let trace = if guided { Trace::Short } else { Trace::Ops };
             let options = Options { branch, trace, ..self.options(seed) };
             let named = |why| {
-                let (word, name) = (self.word, &scenario.name);
+                let word = self.word;
+                let name = &scenario.name;
                 Failure::unrun(&format!("{word}: seed {seed} of {name}"), why)
             };
             let outcome = kernel::run::run(scenario, session.registry, &options).map_err(named)?;
@@ -272,7 +276,8 @@ fn shrink_each(
             return;
         }
         let options = quarry.options(seed);
-        let (budget, jobs) = (args.shrink_budget, jobs(args.jobs));
+        let budget = args.shrink_budget;
+        let jobs = jobs(args.jobs);
         let size =
             shrink::size(session, &quarry.swarms[at], &options, budget, jobs, interrupt.stop());
         if let Some(size) = size {
@@ -308,7 +313,8 @@ impl Board {
         let of = |(i, hunts): (usize, &Vec<Hunt>)| {
             let seeds = hunts.iter().map(|h| Wait::of(h, h.seeds)).collect();
             let cpu = hunts.iter().map(|h| Wait::of(h, h.wall.as_secs_f64() * share)).collect();
-            let (seeds, cpu) = (Wait::sorted(seeds, u64::cmp), Wait::sorted(cpu, f64::total_cmp));
+            let seeds = Wait::sorted(seeds, u64::cmp);
+            let cpu = Wait::sorted(cpu, f64::total_cmp);
             let mut checks: BTreeMap<&str, usize> = BTreeMap::new();
             for (check, ..) in hunts.iter().filter_map(|h| h.caught.as_ref()) {
                 *checks.entry(check).or_default() += 1;
@@ -360,7 +366,8 @@ impl Board {
                 "shrunk_faults": row.shrunk.map(|s| s.0), "shrunk_ops": row.shrunk.map(|s| s.1),
             })
         };
-        let (from, to) = (self.args.seeds.start, self.args.seeds.end);
+        let from = self.args.seeds.start;
+        let to = self.args.seeds.end;
         json!({
             "plants": rows.iter().map(object).collect::<Vec<_>>(),
             "left_out": self.left_out.iter().map(|(node, plants)| json!({
@@ -411,7 +418,8 @@ impl Board {
             text.push_str("cut short: not every plant was searched for in every range\n");
         }
         for (node, plants) in &self.left_out {
-            let (n, of) = (plants.len(), plants.join(", "));
+            let n = plants.len();
+            let of = plants.join(", ");
             text.push_str(&format!(
                 "left out: {n} of node `{node}`, which has no scenario named {SWARM}*: {of}\n"
             ));

@@ -96,8 +96,8 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
     }
     args.out.as_deref().map_or(Ok(()), |path| writable(path, "toml"))?;
     let base = Constants::load(session, args.machine.name())?;
-    let (mut constants, mut notes) =
-        (args.machine.constants(session)?, Vec::from_iter(args.machine.guessed()));
+    let mut constants = args.machine.constants(session)?;
+    let mut notes = Vec::from_iter(args.machine.guessed());
     if let Some(path) = &args.fio {
         notes.push(foreign::take_fio(path, &mut constants)?);
     }
@@ -132,7 +132,8 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
 
 /// Puts what it measures into a profile; also says whether a signal has cut that short.
 fn measure(args: &Args, constants: &mut Constants) -> Result<(Survey, bool), Failure> {
-    let (mut survey, interrupt) = (Survey::default(), Interrupt::listen()?);
+    let mut survey = Survey::default();
+    let interrupt = Interrupt::listen()?;
     let Args { time, bytes, value, rate, .. } = *args;
     let within = |dir| Scratch::within(dir, (bytes, "--bytes"), &interrupt);
     let scratch = args.dir.as_deref().map(within).transpose()?;

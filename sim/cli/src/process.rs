@@ -76,8 +76,8 @@ impl Process {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|e| failure(e.to_string()))?;
         let stdin = child.stdin.take().expect("piped");
-        let (stdout, stderr) =
-            (child.stdout.take().expect("piped"), child.stderr.take().expect("piped"));
+        let stdout = child.stdout.take().expect("piped");
+        let stderr = child.stderr.take().expect("piped");
         let (sender, answers) = channel();
         let named = |name: &str| std::thread::Builder::new().name(name.to_string());
         let threads = named("answers")

@@ -45,9 +45,11 @@ pub struct Progress {
 impl Progress {
     /// Nothing is done yet of `total` seeds.
     pub fn new(name: &str, total: u64) -> Progress {
-        let (terminal, now) = (io::stderr().is_terminal(), Instant::now());
+        let terminal = io::stderr().is_terminal();
+        let now = Instant::now();
         let pause = Duration::from_millis(if terminal { 100 } else { 5_000 });
-        let (name, noun) = (name.to_string(), "seeds");
+        let name = name.to_string();
+        let noun = "seeds";
         Progress { name, noun, total, begun: now, last: now, pause, terminal, drawn: false }
     }
 
@@ -129,7 +131,8 @@ fn line(name: &str, done: u64, (total, noun): (u64, &str), failed: u64, spent: D
 }
 
 fn line_of_run(name: &str, at_ns: u64, end_ns: u64, spent: Duration) -> String {
-    let (at, spent_s) = (seconds(at_ns), spent.as_secs());
+    let at = seconds(at_ns);
+    let spent_s = spent.as_secs();
     if at_ns >= end_ns {
         return format!("{name}  {at} virtual, settling and judging  {spent_s} s so far");
     }

@@ -155,7 +155,8 @@ impl<'a> Page<'a> {
         let left = format!("{}   seed {}  {}", o.scenario, o.seed, self.typed);
         let left = left.trim_end();
         let verdict = verdict(o, self.paint);
-        let (title, ground) = (&self.scenario.head.title.0, self.ground());
+        let title = &self.scenario.head.title.0;
+        let ground = self.ground();
         let mut head = format!("{left:<VERDICT_AT$}  {verdict}\n{ground}\n  {title}\n");
         let scale = self.scenario.head.scale;
         if scale > 1 {
@@ -287,7 +288,8 @@ impl<'a> Page<'a> {
 
     /// What the scenario asks for, then whatever else is not zero.
     fn measures(&self) -> Option<String> {
-        let (o, asked) = (self.outcome, asked_for(self.scenario));
+        let o = self.outcome;
+        let asked = asked_for(self.scenario);
         let first = asked.iter().filter_map(|name| o.measure(name));
         let cured = |name: &str| self.cure.and_then(|c| c.measure(name));
         let zero = |m: &Measure| m.value == 0 && cured(m.name).is_none_or(|c| c.value == 0);
@@ -333,8 +335,10 @@ impl<'a> Page<'a> {
         if o.exit_code() != exit::OK && self.digest == Digest::Shown {
             text.push_str(&format!("  origin     {}\n", Origin::here(self.scenario)));
         }
-        let (program, asked) = (self.registry.program(), quoted(self.asked));
-        let (seed, typed) = (o.seed, &self.typed);
+        let program = self.registry.program();
+        let asked = quoted(self.asked);
+        let seed = o.seed;
+        let typed = &self.typed;
         text.push_str(&format!(
             "  again      {program} run {asked} --seed {seed}{typed} --trace full\n"
         ));

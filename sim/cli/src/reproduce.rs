@@ -188,7 +188,8 @@ fn writable(path: &Path) -> Result<(), Failure> {
 /// What scenarios cost whose runs are long.
 fn tell_cost(batch: &Batch) {
     for (name, runs) in batch.iter().filter(|(_, runs)| runs.spent.wall >= LONG) {
-        let (seconds, mb) = (runs.spent.wall.as_secs_f64(), runs.spent.memory / 1_000_000);
+        let seconds = runs.spent.wall.as_secs_f64();
+        let mb = runs.spent.memory / 1_000_000;
         err(&format!("{name}: a run takes up to {seconds:.1} s and {mb} MB\n"));
     }
 }
@@ -201,7 +202,8 @@ impl Bench<'_> {
         scale: Scale,
     ) -> Result<Bench<'a>, Failure> {
         let names = session.library.scenario_names();
-        let (mut all, mut sets) = (Vec::new(), BTreeMap::new());
+        let mut all = Vec::new();
+        let mut sets = BTreeMap::new();
         let mut load = |asked: &str| {
             let scenario = session.scenario(asked, &[])?;
             if scale == Scale::Model || scenario.head.scale == 1 {
@@ -330,7 +332,9 @@ impl Bench<'_> {
             let asked = quoted(self.paths.get(name).unwrap_or(name));
             for failed in runs.tally.failures.iter().take(NAMED_MAX) {
                 let program = self.session.registry.program();
-                let (seed, what, check) = (failed.seed, &failed.what, &failed.check);
+                let seed = failed.seed;
+                let what = &failed.what;
+                let check = &failed.check;
                 err(&format!("failed: {program} run {asked} --seed {seed}   # {what}, {check}\n"));
             }
         }

@@ -125,7 +125,8 @@ mod tests {
             workers in prop::collection::vec(0u64..4, 1..50),
         ) {
             let mut schedule = Schedule::new((0..len).into(), done.clone());
-            let (mut first, mut again) = (Vec::new(), Vec::new());
+            let mut first = Vec::new();
+            let mut again = Vec::new();
             for worker in workers.iter().cycle() {
                 match schedule.next(Some(*worker), false) {
                     Some(Task::First(seed)) => {

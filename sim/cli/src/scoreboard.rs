@@ -71,7 +71,9 @@ impl Judged {
         }
         let charged = batch.get(&scenario.name).map(|runs| runs.charged()).unwrap_or_default();
         let constants = rests_on(scenario, row, &charged).into_iter().map(|c| c.name.clone());
-        let (scenario, row, constants) = (scenario.clone(), row.clone(), constants.collect());
+        let scenario = scenario.clone();
+        let row = row.clone();
+        let constants = constants.collect();
         Ok(Judged { scenario, row, seen, verdict, constants })
     }
 
@@ -149,7 +151,8 @@ fn judge(
         if let Measured::All(_, unit) = &measured
             && !figure.dimension.fits(unit)
         {
-            let (place, value) = (&row.place, &row.value);
+            let place = &row.place;
+            let value = &row.value;
             let text =
                 format!("{place}: claim.value: `{value}` is not in the unit of `{name}`: {unit}");
             return Err(Failure::data(text));
@@ -172,7 +175,8 @@ fn judge(
             }
         }
         Simulated::Order(of, printed) => {
-            let (mut spreads, mut in_unit) = (Vec::new(), String::new());
+            let mut spreads = Vec::new();
+            let mut in_unit = String::new();
             for (other, name) in of {
                 let other = other.as_deref().unwrap_or(&scenario.name);
                 match measured(other, name, printed.model())? {
@@ -300,7 +304,8 @@ pub fn runs(batch: &Batch) -> Vec<Vec<String>> {
             0 => "no check failed".to_string(),
             failed => format!("{} failed", grouped(failed)),
         };
-        let (shown, seeds_run) = (runs.tally.shown, runs.tally.seeds);
+        let shown = runs.tally.shown;
+        let seeds_run = runs.tally.seeds;
         let failed = match shown {
             0 => failed,
             shown if shown == seeds_run => failed,

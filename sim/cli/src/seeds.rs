@@ -152,8 +152,8 @@ pub fn shard(text: &str) -> Result<Shard, String> {
     let wrong =
         || format!("`{text}` is not a shard; write I/N with I from 1 to N, for example 1/4");
     let (number, of) = text.split_once('/').ok_or_else(wrong)?;
-    let (number, of): (u64, u64) =
-        (number.trim().parse().map_err(|_| wrong())?, of.trim().parse().map_err(|_| wrong())?);
+    let number: u64 = number.trim().parse().map_err(|_| wrong())?;
+    let of: u64 = of.trim().parse().map_err(|_| wrong())?;
     if of > SHARDS_MAX {
         return Err(format!("{of} shards; there may be {SHARDS_MAX}"));
     }

@@ -56,7 +56,9 @@ pub fn sensitivity(
     (jobs, interrupt): (usize, &Interrupt),
 ) -> Result<Option<Sensitivity>, Failure> {
     let seeds = seeds.start..seeds.end.min(seeds.start.saturating_add(SEEDS));
-    let (mut steps, mut orders, mut constants) = (Vec::new(), Vec::new(), Vec::new());
+    let mut steps = Vec::new();
+    let mut orders = Vec::new();
+    let mut constants = Vec::new();
     for (name, (asked, scenario)) in scenarios {
         let charged = batch.get(name).map(|runs| runs.charged()).unwrap_or_default();
         for constant in uncertain(scenario, &charged) {

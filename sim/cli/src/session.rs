@@ -190,7 +190,8 @@ impl Session {
 
     /// A plan file, which must be of this scenario if it says of which it is.
     pub fn plan(&self, path: &Path, scenario: &Scenario) -> Result<Plan, Failure> {
-        let (name, text) = (path.display().to_string(), text::read(path)?);
+        let name = path.display().to_string();
+        let text = text::read(path)?;
         let plan = Plan::parse(&name, &text, self.registry, scenario.cluster.hosts);
         let plan = plan.map_err(|p| Failure::data(join(&p)))?;
         match &plan.scenario {
@@ -288,7 +289,8 @@ mod tests {
     fn links_and_devices_stay_what_they_are() {
         let dir = std::env::temp_dir().join(format!("wavetank-write-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
-        let (file, link) = (dir.join("file"), dir.join("link"));
+        let file = dir.join("file");
+        let link = dir.join("link");
         fs::write(&file, "old").unwrap();
         std::os::unix::fs::symlink(&file, &link).unwrap();
         write_whole(&link, "new").unwrap();

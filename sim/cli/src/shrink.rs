@@ -210,10 +210,12 @@ pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Failure> {
     let interrupt = Interrupt::listen()?;
     let mut quiet = |_: &'static str, _: &Seen, _: u64| ();
     let base = Options { plan: None, ..options.clone() };
-    let (registry, verdict) = (session.registry, outcome.verdict);
+    let registry = session.registry;
+    let verdict = outcome.verdict;
     let trial =
         Trial { scenario: &scenario, registry, base, kind: kind.clone(), verdict, by: None };
-    let (until, runs) = (Instant::now() + args.budget, args.runs.unwrap_or(u64::MAX));
+    let until = Instant::now() + args.budget;
+    let runs = args.runs.unwrap_or(u64::MAX);
     let mut bench = Bench::new(trial, (until, runs), jobs(args.jobs), interrupt.stop(), &mut quiet);
     let case = exact(&options, &outcome);
     let first = bench.trial.try_case(&case).ok_or_else(|| lost(options.seed))?;
@@ -243,7 +245,8 @@ pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Failure> {
     let mut tell = |step: &'static str, best: &Seen, runs: u64| lock(&board).take(step, best, runs);
     bench.on = &mut tell;
     let best = kernel::shrink::shrink(first, &mut bench);
-    let (runs, cut_short) = (bench.runs + 1, bench.spent);
+    let runs = bench.runs + 1;
+    let cut_short = bench.spent;
     let interrupted = interrupt.came();
     let mut board = lock(&board);
     (board.best, board.runs, board.cut_short) = (best, runs, cut_short);
@@ -253,7 +256,8 @@ pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Failure> {
 
 /// A seed that does not fail was asked for.
 fn sound(outcome: &Outcome) -> Failure {
-    let (seed, verdict) = (outcome.seed, capitals(outcome.verdict));
+    let seed = outcome.seed;
+    let verdict = capitals(outcome.verdict);
     let scenario = &outcome.scenario;
     Failure::usage(format!("seed {seed} of {scenario} does not fail: {verdict}; nothing to shrink"))
 }
@@ -275,7 +279,8 @@ pub fn size(
 ) -> Option<(usize, usize)> {
     let outcome = kernel::run::run(scenario, session.registry, options).ok()?;
     let kind = Kind::of(&outcome, scenario)?;
-    let (registry, base) = (session.registry, options.clone());
+    let registry = session.registry;
+    let base = options.clone();
     let by = by(&kind, outcome.virtual_ns);
     let trial = Trial { scenario, registry, base, kind, verdict: outcome.verdict, by };
     let first = trial.try_case(&exact(options, &outcome))?;
@@ -292,8 +297,10 @@ fn by(kind: &Kind, virtual_ns: u64) -> Option<u64> {
 /// What fired in a run, as a case of its own.
 fn exact(options: &Options, outcome: &Outcome) -> Case {
     let plan = options.plan.clone().unwrap_or_default();
-    let (scenario, seed) = (Some(outcome.scenario.clone()), Some(outcome.seed));
-    let (drawn, exact) = (Vec::new(), outcome.fired.clone());
+    let scenario = Some(outcome.scenario.clone());
+    let seed = Some(outcome.seed);
+    let drawn = Vec::new();
+    let exact = outcome.fired.clone();
     let plan = Plan { drawn, exact, scenario, seed, expect: None, ..plan };
     Case { plan, weave: options.weave }
 }
@@ -305,7 +312,8 @@ impl Board {
 
     fn line(&self, step: &str, (faults, ops): (usize, usize), virtual_ns: u64) {
         if self.human() {
-            let (time, spent) = (seconds(virtual_ns), self.begun.elapsed().as_secs_f64());
+            let time = seconds(virtual_ns);
+            let spent = self.begun.elapsed().as_secs_f64();
             let runs = grouped(self.runs);
             out(&format!("  {step:<18}{faults:>8}{ops:>12}{time:>11}{runs:>8}{spent:>9.1} s\n"));
         }
@@ -382,7 +390,8 @@ impl Board {
         }
         let count = |n: usize, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
         let (faults, ops) = self.best.size();
-        let (faults, ops) = (count(faults, "fault"), count(ops, "operation"));
+        let faults = count(faults, "fault");
+        let ops = count(ops, "operation");
         let sky = match plan.sky {
             kernel::plan::Sky::Calm => ", in calm weather",
             kernel::plan::Sky::Drawn => "",

@@ -170,7 +170,10 @@ fn fields(host: &HostSight) -> Vec<Said> {
 fn split(text: &str, word: &str) -> Vec<(String, String)> {
     let inner = text.split_once(" { ").and_then(|(_, rest)| rest.strip_suffix(" }"));
     let Some(inner) = inner else { return vec![(word.to_string(), "seen".to_string())] };
-    let (mut out, mut depth, mut quoted, mut from) = (Vec::new(), 0i32, false, 0);
+    let mut out = Vec::new();
+    let mut depth = 0i32;
+    let mut quoted = false;
+    let mut from = 0;
     let mut field = |piece: &str| {
         if let Some((name, value)) = piece.trim().split_once(": ") {
             out.push((name.to_string(), value.to_string()));

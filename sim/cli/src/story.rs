@@ -171,7 +171,8 @@ fn election(trace: &[Line]) -> Option<(usize, usize)> {
     let trace = before_blackout(trace);
     let led = trace.iter().position(|l| l.marks.contains(&'L'))?;
     let stands = |i: &usize| {
-        let (was, is) = (&trace[i - 1].marks, &trace[*i].marks);
+        let was = &trace[i - 1].marks;
+        let is = &trace[*i].marks;
         was.iter().zip(is).any(|(was, is)| *was != 'C' && *is == 'C')
     };
     Some(((led + 1..trace.len()).find(stands)?, BEFORE_ELECTION))
@@ -253,14 +254,16 @@ mod tests {
     use super::*;
 
     fn line(at: u64, host: &str, word: &'static str, weight: Weight, marks: &str) -> Line {
-        let (host, term) = (host.to_string(), if at < 1_000 { at } else { 2 });
+        let host = host.to_string();
+        let term = if at < 1_000 { at } else { 2 };
         let text = format!("{word}, term {term}");
         let source = if word == "crash" { "fault" } else { "raft" };
         Line { at, host, source, word, text, weight, marks: marks.chars().collect() }
     }
 
     fn violation(at_ns: u64, host: &str) -> Violation {
-        let (check, text) = ("one_vote_per_term".to_string(), "twice".to_string());
+        let check = "one_vote_per_term".to_string();
+        let text = "twice".to_string();
         Violation { check, at_ns, hosts: vec![host.to_string()], text }
     }
 

@@ -264,7 +264,8 @@ impl Order {
         let foreign = if keep { Foreign::Refuse } else { Foreign::Replace };
         let Opened { mut store, damaged, foreign } = Store::open(&self.dir, foreign)?;
         if foreign > 0 {
-            let (path, runs) = (store.ledger.path.display(), grouped(foreign as u64));
+            let path = store.ledger.path.display();
+            let runs = grouped(foreign as u64);
             self.tell(&format!("{path}: {runs} older runs of another build dropped\n"));
         }
         if damaged > 0 {
@@ -278,8 +279,9 @@ impl Order {
         let missing: u64 = tasks.iter().map(|t| t.seeds.end - t.seeds.start).sum();
         let all = self.wanted().len() as u64 * (self.seeds.end - self.seeds.start);
         if missing < all {
-            let (there, all, path) =
-                (grouped(all - missing), grouped(all), store.ledger.path.display());
+            let there = grouped(all - missing);
+            let all = grouped(all);
+            let path = store.ledger.path.display();
             self.tell(&format!("{path}: {there} of {all} runs are there already\n"));
         }
         let begun = Instant::now();
@@ -292,7 +294,8 @@ impl Order {
             return Ok(None);
         }
         let seconds = begun.elapsed().as_secs_f64().max(1e-3);
-        let (cells, seeds) = (self.keys.len(), self.seeds.end - self.seeds.start);
+        let cells = self.keys.len();
+        let seeds = self.seeds.end - self.seeds.start;
         let rate = missing as f64 / seconds;
         self.tell(&format!(
             "{}: {cells} cells x {seeds} seeds; {} runs in {seconds:.1} s: {rate:.1} runs/s, {:.2} cells/s\n",
@@ -334,7 +337,8 @@ impl Order {
                 match tasks.back_mut().filter(fits) {
                     Some(task) => task.seeds.end = seed + 1,
                     None => {
-                        let (key, seeds) = (key.clone(), seed..seed + 1);
+                        let key = key.clone();
+                        let seeds = seed..seed + 1;
                         tasks.push_back(Task { cell, key, seeds });
                     }
                 }
@@ -352,8 +356,11 @@ impl Order {
     ) -> Option<Failure> {
         let name = &self.asked.study.name;
         let seeds = self.seeds.end - self.seeds.start;
-        let (mut progress, mut done, mut failed) = (Progress::runs(name, missing), 0, 0);
-        let (begun, mut trouble) = (Instant::now(), None);
+        let mut progress = Progress::runs(name, missing);
+        let mut done = 0;
+        let mut failed = 0;
+        let begun = Instant::now();
+        let mut trouble = None;
         let fleet = Fleet { launch: self.launch.clone(), jobs: self.jobs, stop };
         fleet.run(&Mutex::new(tasks), &mut |news| {
             let failure = match news {
@@ -384,7 +391,9 @@ impl Order {
 
     fn finish(self, store: &Store) -> Finished {
         let study = &self.asked.study;
-        let (mut table, mut failed, mut codes) = (Table::default(), Vec::new(), BTreeSet::new());
+        let mut table = Table::default();
+        let mut failed = Vec::new();
+        let mut codes = BTreeSet::new();
         let mut failures: Vec<Failed> = Vec::new();
         table.units = vec![None; study.columns.len()];
         for (cell, (key, params)) in self.keys.iter().zip(&self.asked.cells).enumerate() {

@@ -53,8 +53,10 @@ impl Summary<'_> {
             (Tone::Warn, word) => paint.warn(word),
             (Tone::Bad, word) => paint.bad(word),
         };
-        let (name, seeds) = (&self.scenario.name, &self.seeds);
-        let (done, all) = (grouped(self.tally.seeds), grouped(seeds.count()));
+        let name = &self.scenario.name;
+        let seeds = &self.seeds;
+        let done = grouped(self.tally.seeds);
+        let all = grouped(seeds.count());
         let again = if self.code == exit::INTERRUPTED { "; typed again, it goes on" } else { "" };
         let typed = self.changes.typed();
         let origin = self.origin.as_ref().map_or(String::new(), |o| format!("  origin     {o}\n"));
@@ -98,7 +100,9 @@ impl Summary<'_> {
 
     /// A command for the run that failed.
     pub fn command(&self, verb: &str, failed: &Failed) -> String {
-        let (program, asked, seed) = (self.program, quoted(self.asked), failed.seed);
+        let program = self.program;
+        let asked = quoted(self.asked);
+        let seed = failed.seed;
         let branch = failed.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
         format!("{program} {verb} {asked} --seed {seed}{}{branch}", self.changes.typed())
     }
@@ -106,7 +110,8 @@ impl Summary<'_> {
     /// All but the first and the last line: nothing in it depends on the wall clock.
     pub fn body(&self, paint: Paint) -> String {
         let notes: String = self.notes.iter().map(|note| format!("  {note}\n")).collect();
-        let (failures, sometimes) = (self.failures(paint), self.sometimes(paint));
+        let failures = self.failures(paint);
+        let sometimes = self.sometimes(paint);
         if self.tally.mistake.is_some() && self.tally.failed == self.tally.seeds {
             // What faults did and what was measured says nothing about a test that does not work.
             return format!("{notes}{failures}\n");
@@ -161,9 +166,11 @@ impl Summary<'_> {
         let mut more = self.tally.failed - failures.len() as u64;
         let mut seen = String::new();
         for (kind, Kindred { seeds, first, .. }) in known {
-            let (count, again) = (seeds.len() as u64, self.again(&first.failed));
+            let count = seeds.len() as u64;
+            let again = self.again(&first.failed);
             more -= if self.tally.new_only { count } else { 0 };
-            let (head, count) = (paint.warn("seen before"), grouped(count));
+            let head = paint.warn("seen before");
+            let count = grouped(count);
             seen.push_str(&format!(
                 "  {head}, {count} of the seeds  {}  {}  {again}\n",
                 kind.class, kind.check
@@ -253,7 +260,8 @@ impl Summary<'_> {
         let t = self.tally;
         let mut text = String::new();
         if t.cut_short {
-            let (done, limit) = (grouped(t.seeds), self.scenario.ci.seconds);
+            let done = grouped(t.seeds);
+            let limit = self.scenario.ci.seconds;
             let all = grouped(self.seeds.count());
             let line =
                 format!("out of time: ci.seconds = {limit} passed after {done} of {all} seeds");
@@ -265,21 +273,24 @@ impl Summary<'_> {
         }
         if let Some(shows) = &self.scenario.shows {
             let wanted = host::unit::show_ratio(shows.share);
-            let (shown, seeds) = (grouped(t.shown), grouped(t.seeds));
+            let shown = grouped(t.shown);
+            let seeds = grouped(t.seeds);
             text.push_str(&format!(
                 "  shown by {shown} of {seeds} seeds; wanted: {wanted}{}\n",
                 self.unshown()
             ));
         }
         if t.branches.0 > 0 {
-            let (all, seeds) = (grouped(t.branches.0), grouped(t.branches.1));
+            let all = grouped(t.branches.0);
+            let seeds = grouped(t.branches.1);
             text.push_str(&format!(
                 "  {all} branches from {seeds} seeds; faults and sometimes include branches\n"
             ));
         }
         text.push_str(&self.inconclusive(paint));
         text.push_str(&self.checked());
-        let (failed, seeds) = (grouped(t.failed), grouped(t.seeds));
+        let failed = grouped(t.failed);
+        let seeds = grouped(t.seeds);
         match t.upper_bound() {
             Some(bound) => {
                 // Two significant digits.
@@ -350,7 +361,8 @@ fn section(heading: &str, columns: Option<Vec<String>>, rows: Vec<Vec<String>>) 
     if rows.is_empty() {
         return String::new();
     }
-    let (right, columns) = (columns.as_ref().map(|_| 1), columns.into_iter());
+    let right = columns.as_ref().map(|_| 1);
+    let columns = columns.into_iter();
     let mut all: Vec<Vec<String>> = columns.chain(rows).collect();
     if right.is_some() {
         all[0][0] = heading.to_string();

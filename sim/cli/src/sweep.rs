@@ -110,7 +110,9 @@ pub fn sweep(session: &Session, args: &Sweep) -> Result<i32, Failure> {
         if listed.is_some() && seeds.count() == 0 {
             continue;
         }
-        let (first, page, findings) = (orders.is_empty(), page.clone(), findings.clone());
+        let first = orders.is_empty();
+        let page = page.clone();
+        let findings = findings.clone();
         orders.push(Order {
             session,
             args,
@@ -250,7 +252,8 @@ impl Order<'_> {
         let mut opened = Ledger::open(&dir, &envelope, foreign)?;
         let other = opened.other.and_then(|there| OtherBuild::of(&there, &envelope));
         if opened.damaged > 0 {
-            let (n, path) = (opened.damaged, opened.ledger.path.display());
+            let n = opened.damaged;
+            let path = opened.ledger.path.display();
             err(&format!("{path}: {n} damaged lines dropped; their seeds are run again\n"));
         }
         let total = self.seeds.count();
@@ -312,7 +315,8 @@ impl Order<'_> {
         let Seeds { range, shard, .. } = &self.seeds;
         let mut all = std::iter::successors(self.seeds.next(0), |seed| self.seeds.next(seed + 1));
         let Some(first) = all.find(|seed| !kept.contains_key(seed)) else { return Ok(()) };
-        let (program, asked) = (self.session.registry.program(), quoted(&self.asked));
+        let program = self.session.registry.program();
+        let asked = quoted(&self.asked);
         let place = dir.display().to_string();
         let [from, merged, rest] =
             ["", "-merged", "-rest"].map(|end| quoted(&(place.clone() + end)));

@@ -46,7 +46,8 @@ pub fn short(text: &str, most: usize) -> String {
 /// Text broken into lines of at most `width` characters, each indented.
 pub fn wrapped(text: &str, indent: usize, width: usize) -> String {
     let pad = " ".repeat(indent);
-    let (mut out, mut line) = (String::new(), String::new());
+    let mut out = String::new();
+    let mut line = String::new();
     for word in text.split_whitespace() {
         let full = line.chars().count() + 1 + word.chars().count() > width.saturating_sub(indent);
         if full && !line.is_empty() {

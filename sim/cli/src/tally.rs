@@ -198,7 +198,8 @@ impl Tally {
     /// Adds a run's JSON object.
     pub fn add(&mut self, run: &Value) {
         let word = |name: &str| run[name].as_str().unwrap_or_default();
-        let (verdict, class) = (word("verdict"), word("class"));
+        let verdict = word("verdict");
+        let class = word("class");
         self.seeds += 1;
         self.shown += u64::from(verdict == Verdict::Shown.word());
         if verdict != Verdict::Shown.word() && self.unshown.len() < UNSHOWN_MAX {
@@ -274,13 +275,15 @@ impl Tally {
         let first = &run["violations"][0];
         let at_ns = first["at_ns"].as_u64().or(run["virtual_ns"].as_u64()).unwrap_or_default();
         let said = clipped(&reason(run), EXAMPLE_CHARS_MAX);
-        let (class, check) = (failed.what.clone(), failed.check.clone());
+        let class = failed.what.clone();
+        let check = failed.check.clone();
         let alike = self.alike.entry((class.clone(), check.clone())).or_default();
         let kind = Kind { scenario: text(&run["scenario"]), class, check, place: place(&said) };
         if self.failures.len() < NAMED_MAX && !(self.new_only && self.known.contains(&kind)) {
             self.failures.push(failed.clone());
         }
-        let (seed, example) = (failed.seed, Example { failed, at_ns, text: said });
+        let seed = failed.seed;
+        let example = Example { failed, at_ns, text: said };
         alike.seeds += 1;
         if alike.examples.len() < EXAMPLES_MAX {
             alike.examples.push(example.clone());
@@ -298,7 +301,8 @@ impl Tally {
     /// Whether the seeds show what the scenario exists to show; `None` if it shows nothing.
     pub fn share_reached(&self, scenario: &Scenario) -> Option<bool> {
         let shows = scenario.shows.as_ref()?;
-        let (shown, share) = (u128::from(self.shown), u128::from(shows.share.0));
+        let shown = u128::from(self.shown);
+        let share = u128::from(shows.share.0);
         Some(shown * 1_000_000 >= share * u128::from(self.seeds - self.starved.seeds))
     }
 

@@ -120,7 +120,8 @@ fn run_all(
 }
 
 fn page(session: &Session, storms: &[Storm], seen: &[Seen], seed: u64) -> String {
-    let (first, columns) = (&storms[0].ill, columns(storms, seen));
+    let first = &storms[0].ill;
+    let columns = columns(storms, seen);
     let about = format!(
         "Real node code runs here in virtual time, on modelled disks, links, cores and clocks: one seed, one \
          storm, the same every time. Each storm below stands above its cure, under the same seed {seed}: the \
@@ -201,7 +202,8 @@ fn settings(ill: &Scenario, cure: Option<&Scenario>) -> (String, String) {
 
 /// Three commands, each with what it is for.
 fn next(session: &Session, storms: &[Storm], columns: &[String], seed: u64) -> String {
-    let (first, last) = (&storms[0].ill.name, &storms[storms.len() - 1].ill);
+    let first = &storms[0].ill.name;
+    let last = &storms[storms.len() - 1].ill;
     let measures = &session.registry.measures;
     let known = columns.iter().find(|c| measures.iter().any(|(name, _)| name == c));
     let (word, what) = match known {

@@ -132,7 +132,9 @@ fn refine(
 ) -> Result<Option<Answer>, Failure> {
     let rounds =
         args.seeds.clone().map_or_else(|| ROUNDS.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
-    let (begun, stop, mut latest) = (Instant::now(), AtomicBool::new(false), None);
+    let begun = Instant::now();
+    let stop = AtomicBool::new(false);
+    let mut latest = None;
     let mut progress =
         Progress::new("tune", if args.seeds.is_some() { 0 } else { args.time.as_secs() });
     for seeds in rounds {

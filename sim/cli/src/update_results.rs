@@ -75,7 +75,8 @@ pub fn update_results(session: &Session, args: &Args) -> Result<i32, Failure> {
     let all = session.library.scenario_names();
     let all: Vec<_> =
         all.iter().map(|name| session.scenario(name, &[])).collect::<Result<_, _>>()?;
-    let (reports, studies) = (session.library.document_names(), session.library.study_names());
+    let reports = session.library.document_names();
+    let studies = session.library.study_names();
     let others = reports.iter().chain(&studies).map(String::as_str);
     let there: Vec<&str> = all.iter().map(|s| s.name.as_str()).chain(others).collect();
     let asked: Vec<&str> = args.names.iter().map(|name| session.registry.report(name).0).collect();
@@ -109,7 +110,8 @@ pub fn update_results(session: &Session, args: &Args) -> Result<i32, Failure> {
         files.differing += orphans(&dir, &files.names)?;
     }
     let Files { names, differing, failing } = files;
-    let (pages, what) = (names.len(), if args.check { "differ" } else { "were written" });
+    let pages = names.len();
+    let what = if args.check { "differ" } else { "were written" };
     err(&format!("{pages} pages besides those of studies; {differing} in all {what}\n"));
     Ok(if args.check && differing + failing > 0 { exit::SAFETY } else { exit::OK })
 }
@@ -123,13 +125,15 @@ fn scenarios(
     interrupt: &Interrupt,
     files: &mut Files,
 ) -> Result<bool, Failure> {
-    let (stop, mut trouble) = (interrupt.stop(), None);
+    let stop = interrupt.stop();
+    let mut trouble = None;
     let mut progress = Progress::of("update-results", told.len() as u64, "pages");
     progress.tick(0, 0);
     let mut keep = |scenario: &Scenario, Made { text, code }: Made| {
         progress.clear();
         if code != exit::OK {
-            let (name, program) = (&scenario.name, session.registry.program());
+            let name = &scenario.name;
+            let program = session.registry.program();
             err(&format!(
                 "{name}: its seeds end with exit code {code}; see `{program} sweep {name}`\n"
             ));

@@ -67,7 +67,8 @@ impl Case<'_> {
         let difference = if first.canary != second.canary {
             Some(self.canaries(&first, &second))
         } else if let Some(d) = compare(&Print::from(&first), &Print::from(&second)) {
-            let (a, b) = (self.here(&d.window)?, self.here(&d.window)?);
+            let a = self.here(&d.window)?;
+            let b = self.here(&d.window)?;
             let parting = shown(&a.entries, &b.entries);
             Some(format!("two runs in one process, A and B: {}\n{parting}", d.text))
         } else if let Some(d) = compare(&Print::from(&first), &witness.print) {

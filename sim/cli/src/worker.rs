@@ -112,7 +112,8 @@ fn told(run: &Examined, branches: &[(Branch, Examined)], options: &Options) -> V
         return line;
     }
     let one = |(branch, Examined { outcome, .. }): &(Branch, Examined)| {
-        let (branch, digest) = (branch.to_string(), &outcome.digest);
+        let branch = branch.to_string();
+        let digest = &outcome.digest;
         json!({"branch": branch, "verdict": outcome.verdict, "digest": digest})
     };
     line["branches"] = branches.iter().map(one).collect();

@@ -41,8 +41,8 @@ pub fn ask() {
     println!("from this host: {}", server.join().unwrap());
     say("nobody listens any more", TcpStream::connect(address).map(drop));
 
-    let (one, two) =
-        (UdpSocket::bind("127.0.0.1:0").unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
+    let one = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let two = UdpSocket::bind("127.0.0.1:0").unwrap();
     say("datagram", one.send_to(b"letter", two.local_addr().unwrap()));
     let mut letter = [0; 3];
     say(
@@ -74,7 +74,8 @@ pub fn ask() {
 
 /// Datagrams between local sockets, by name.
 fn letters() {
-    let (one, two) = (UnixDatagram::bind("one").unwrap(), UnixDatagram::unbound().unwrap());
+    let one = UnixDatagram::bind("one").unwrap();
+    let two = UnixDatagram::unbound().unwrap();
     say("a letter by name", two.send_to(b"letter", "one"));
     let mut letter = [0; 10];
     say("it came", one.recv_from(&mut letter).map(|(len, from)| (len, from.is_unnamed())));

@@ -8,10 +8,12 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 pub fn ask() {
-    let (sum, gate) = (Arc::new(Mutex::new(0)), Arc::new(Barrier::new(4)));
+    let sum = Arc::new(Mutex::new(0));
+    let gate = Arc::new(Barrier::new(4));
     let threads: Vec<_> = (0..4)
         .map(|n| {
-            let (sum, gate) = (sum.clone(), gate.clone());
+            let sum = sum.clone();
+            let gate = gate.clone();
             thread::spawn(move || {
                 for _ in 0..1000 {
                     *sum.lock().unwrap() += n;
@@ -37,7 +39,8 @@ pub fn ask() {
     println!("patience ends: {}", patient.1.timed_out());
 
     let shared = Arc::new(RwLock::new(vec![1]));
-    let (one, two) = (shared.read().unwrap(), shared.read().unwrap());
+    let one = shared.read().unwrap();
+    let two = shared.read().unwrap();
     println!("two readers: {} {}, a writer: {}", one.len(), two.len(), shared.try_write().is_err());
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || (0..3).for_each(|n| sender.send(n).unwrap()));
@@ -47,7 +50,8 @@ pub fn ask() {
         thread::spawn(|| std::panic::resume_unwind(Box::new(1))).join().is_err()
     );
 
-    let (began, day) = (Instant::now(), SystemTime::now());
+    let began = Instant::now();
+    let day = SystemTime::now();
     thread::sleep(Duration::from_millis(30));
     let slept = began.elapsed();
     println!(

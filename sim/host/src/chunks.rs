@@ -73,7 +73,8 @@ impl Chunks {
     pub fn slice(&self, from: u64, len: u64) -> Chunks {
         assert!(from + len <= self.len(), "slice {from}+{len} of a rope of {}", self.len());
         let mut out = Chunks::new();
-        let (mut skip, mut left) = (from, len);
+        let mut skip = from;
+        let mut left = len;
         for part in self.parts() {
             let here = part.len() as u64;
             if skip >= here {
@@ -142,7 +143,8 @@ mod tests {
             }
             prop_assert_eq!(rope.len() as usize, flat.len());
             prop_assert!((0..).map_while(|at| rope.part(at)).eq(rope.parts()));
-            let (a, b) = (a.min(flat.len()), b.min(flat.len()));
+            let a = a.min(flat.len());
+            let b = b.min(flat.len());
             let (a, b) = (a.min(b), a.max(b));
             prop_assert_eq!(&rope.slice(a as u64, (b - a) as u64).to_bytes()[..], &flat[a..b]);
         }

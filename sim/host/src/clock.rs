@@ -56,7 +56,8 @@ impl Wall {
     /// `civil_from_days`.
     pub fn date(self) -> (u64, u64, u64) {
         let shifted = self.0 / 86_400_000_000_000 + 719_468;
-        let (era, day) = (shifted / 146_097, shifted % 146_097);
+        let era = shifted / 146_097;
+        let day = shifted % 146_097;
         let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
         let day = day - (365 * year + year / 4 - year / 100);
         let month = (5 * day + 2) / 153;

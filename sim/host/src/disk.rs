@@ -160,7 +160,8 @@ pub fn is_full(error: &io::Error) -> bool {
 
 /// The number of leading bytes that are equal.
 fn common_prefix(a: &Chunks, b: &Chunks) -> u64 {
-    let (a, b) = (a.to_bytes(), b.to_bytes());
+    let a = a.to_bytes();
+    let b = b.to_bytes();
     if a == b {
         return a.len() as u64;
     }

@@ -406,7 +406,8 @@ impl<'a> Reader<'a> {
             self.taken.insert(key.clone());
             let Some(item) = self.doc.get(&key).cloned() else {
                 if !field.default.is_empty() {
-                    let (value, origin) = (field.default.to_string(), "default".to_string());
+                    let value = field.default.to_string();
+                    let origin = "default".to_string();
                     self.effective.push(Effective { key, value, origin });
                 }
                 continue;

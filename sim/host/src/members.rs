@@ -29,7 +29,8 @@ pub struct Members {
 impl Member {
     /// A member under its host's usual name.
     pub fn new(id: u64, peer_addr: impl Into<Addr>, client_addr: impl Into<Addr>) -> Member {
-        let (peer_addr, client_addr) = (peer_addr.into(), client_addr.into());
+        let peer_addr = peer_addr.into();
+        let client_addr = client_addr.into();
         Member { id, name: format!("n{id}"), peer_addr, client_addr }
     }
 }

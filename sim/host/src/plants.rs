@@ -13,7 +13,8 @@ pub const fn joined<const N: usize>(
     then: &[(&'static str, &'static str)],
 ) -> [(&'static str, &'static str); N] {
     assert!(first.len() + then.len() == N);
-    let (mut all, mut at) = ([("", ""); N], 0);
+    let mut all = [("", ""); N];
+    let mut at = 0;
     while at < N {
         all[at] = if at < first.len() { first[at] } else { then[at - first.len()] };
         at += 1;

@@ -247,7 +247,8 @@ struct RealBackend {
 impl RealBackend {
     /// Whether a line of the story is to be said: not if it only repeats the last one.
     fn is_news(&self, line: &str) -> bool {
-        let (mut told, now) = (locked(&self.told), Instant::now());
+        let mut told = locked(&self.told);
+        let now = Instant::now();
         let repeats = |(last, at): &(String, Instant)| last == line && now - *at < AGAIN;
         let news = !told.as_ref().is_some_and(repeats);
         if news {
@@ -431,7 +432,9 @@ impl Backend for RealBackend {
         if let Some(listener) = self.hears {
             listener(event);
         }
-        let (host, source, word) = (&*self.name, event.source(), event.word());
+        let host = &*self.name;
+        let source = event.source();
+        let word = event.word();
         // The text is built only if somebody listens.
         match event.weight() {
             _ if event.warns() => {

@@ -61,7 +61,8 @@ impl Thread {
         let mut hold = std::pin::pin!(hold);
         // A parked thread has nobody to yield to, so tokio must not ask it to.
         let mut work = std::pin::pin!(unconstrained(work));
-        let (parks, mut over) = (self.backend.parks(), false);
+        let parks = self.backend.parks();
+        let mut over = false;
         std::future::poll_fn(|cx| {
             if over {
                 return Poll::Pending;

@@ -80,7 +80,8 @@ impl Quantiles {
     /// The quantile at `p` parts per million, in nanoseconds.
     pub fn at_ppm(&self, p: u64) -> u64 {
         for pair in self.0.windows(2) {
-            let ((p0, v0), (p1, v1)) = (pair[0], pair[1]);
+            let (p0, v0) = pair[0];
+            let (p1, v1) = pair[1];
             if p <= u64::from(p1) {
                 let across = u128::from(p - u64::from(p0)) * u128::from(v1 - v0);
                 return v0 + (across / u128::from(p1 - p0)) as u64;
@@ -263,7 +264,8 @@ pub fn show_rate(rate: Rate) -> String {
 
 /// A share in percent.
 pub fn show_ratio(ratio: Ratio) -> String {
-    let (whole, part) = (ratio.0 / 10_000, ratio.0 % 10_000);
+    let whole = ratio.0 / 10_000;
+    let part = ratio.0 % 10_000;
     let text = format!("{whole}.{part:04}");
     format!("{}%", text.trim_end_matches('0').trim_end_matches('.'))
 }

@@ -104,7 +104,8 @@ fn an_oversize_frame_breaks_the_connection() {
     let host = machine.host();
     let addr = own_addr(99);
     let listener = on(&host, {
-        let (net, addr) = (host.net(), addr.clone());
+        let net = host.net();
+        let addr = addr.clone();
         async move { net.listen(&addr).await.unwrap() }
     })
     .unwrap();
@@ -138,7 +139,8 @@ fn a_panic_is_recorded_and_asks_for_a_stop() {
 fn those_who_wait_for_an_ended_machine_are_told() {
     let (ended, _ended_root) = machine("ended");
     let (living, _living_root) = machine("living");
-    let (net, clock) = (ended.host().net(), ended.host().clock());
+    let net = ended.host().net();
+    let clock = ended.host().clock();
     let addr = own_addr(98);
     let (tx, rx) = mpsc::channel();
     let waiting = tx.clone();
@@ -161,7 +163,8 @@ fn those_who_wait_for_an_ended_machine_are_told() {
 fn listen(host: &Host, net: u8) -> (Addr, mpsc::Receiver<(usize, usize)>) {
     let addr = own_addr(net);
     let (tx, rx) = mpsc::channel();
-    let (node, at) = (host.clone(), addr.clone());
+    let node = host.clone();
+    let at = addr.clone();
     on(host, async move {
         let listener = node.net().listen(&at).await.unwrap();
         let thread = node.thread("main");
@@ -278,7 +281,8 @@ fn unfinished_frames_of_strangers_have_a_bound_together() {
 fn what_fails_names_its_address_or_folder() {
     let client = Machine::diskless("errors").start().unwrap();
     let host = client.host();
-    let (net, disk) = (host.net(), host.disk());
+    let net = host.net();
+    let disk = host.disk();
     let texts = on(&host, async move {
         let addr = own_addr(94);
         let refused = net.dial(&addr, Duration::from_secs(20), Style::Stream).await.map(drop);
@@ -313,8 +317,10 @@ fn a_blocked_thread_does_not_outlive_its_machine() {
         }
     }
     let (machine, _root) = machine("blocked");
-    let (thread, (tx, rx)) = (machine.host().thread("main"), mpsc::channel());
-    let (own, (began, begins)) = (thread.clone(), mpsc::channel());
+    let thread = machine.host().thread("main");
+    let (tx, rx) = mpsc::channel();
+    let own = thread.clone();
+    let (began, begins) = mpsc::channel();
     drop(thread.spawn("blocks", async move {
         let _told = Told(tx);
         own.block(async move {
@@ -354,7 +360,8 @@ fn a_refused_append_leaves_nothing() {
     const CHILD: &str = "WAVETANK_FILES_ARE_SHORT";
     if std::env::var_os(CHILD).is_some() {
         let (machine, root) = machine("short");
-        let (disk, path) = (machine.host().disk(), root.0.join("wal"));
+        let disk = machine.host().disk();
+        let path = root.0.join("wal");
         assert_eq!(on(&machine.host(), outgrow(disk, path)), Some(()));
         return;
     }
@@ -388,7 +395,8 @@ fn tasks_that_look_at_no_outcome_end_with_their_machine() {
     let (machine, _root) = machine("endless");
     let alive = Arc::new(());
     for _ in 0..32 {
-        let (clock, held) = (machine.host().clock(), alive.clone());
+        let clock = machine.host().clock();
+        let held = alive.clone();
         drop(machine.host().thread("main").spawn("endless", async move {
             let _held = held;
             loop {
@@ -412,7 +420,9 @@ fn a_frame_that_has_begun_must_be_whole_in_time() {
             raw.write_all(&[*byte]).is_ok()
         })
     };
-    let (mut slow, mut silent, mut quick) = (connect(&addr), connect(&addr), connect(&addr));
+    let mut slow = connect(&addr);
+    let mut silent = connect(&addr);
+    let mut quick = connect(&addr);
     silent.write_all(&frame(3)).unwrap();
     assert_eq!(heard(), Some((1, 3)));
     assert!(pieces(&mut quick, &frame(4), 20));
@@ -428,7 +438,8 @@ fn a_frame_that_has_begun_must_be_whole_in_time() {
 
 #[test]
 fn one_listener_may_have_narrower_bounds() {
-    let (frame_max, window) = (100_000, 1 << 20);
+    let frame_max = 100_000;
+    let window = 1 << 20;
     let bounds = Bounds { connections: 3, frame: frame_max, unfinished: 200_000, window };
     let (machine, _root) = described("narrow", |builder| builder.bounds(&own_addr(92), bounds));
     let (addr, frames) = listen(&machine.host(), 92);
@@ -461,7 +472,8 @@ fn a_great_frame_waits_until_the_node_is_done_with_the_one_before() {
     let addr = own_addr(91);
     let bounds = Bounds { connections: 8, frame: GREAT as u64, unfinished: 0, window: 1 << 20 };
     let (machine, _root) = described("turns", |builder| builder.bounds(&addr, bounds));
-    let (host, at) = (machine.host(), addr.clone());
+    let host = machine.host();
+    let at = addr.clone();
     let net = host.net();
     let listener = on(&host, async move { net.listen(&at).await.unwrap() }).unwrap();
     // Each sends as fast as it is read: a word, and great frames with a word after each.

@@ -160,7 +160,8 @@ impl WrongBackend {
                 Op::Sleep { until: now + Duration::from_millis(millis) }
             }
             (SleepsEndInReverse, Op::Sleep { until }) => {
-                let (now, mirror) = (self.right.now(), Duration::from_millis(200));
+                let now = self.right.now();
+                let mirror = Duration::from_millis(200);
                 Op::Sleep { until: now + mirror.saturating_sub(until.since(now)) }
             }
             (HoldLetsOthersRun, Op::Hold { .. }) => Op::Sleep { until: self.right.now() + HOLD },

@@ -98,7 +98,8 @@ pub(crate) struct State {
 
 /// Takes another word into a hash.
 pub(crate) fn mix(hash: u128, word: u64) -> u128 {
-    let (a, b) = (hash as u64, (hash >> 64) as u64);
+    let a = hash as u64;
+    let b = (hash >> 64) as u64;
     let a = lane(a ^ word, 0x9e37_79b9_7f4a_7c15);
     let b = lane(b.rotate_left(23) ^ word.wrapping_add(a.rotate_left(32)), 0xc2b2_ae3d_27d4_eb4f);
     u128::from(b) << 64 | u128::from(a)

@@ -77,7 +77,8 @@ pub fn explain(part: &Part, budget: &mut u64) -> Option<Vec<usize>> {
 pub fn decide_all(parts: &[Part], budget: u64) -> Decision {
     let mut order: Vec<usize> = (0..parts.len()).collect();
     order.sort_by_key(|i| parts[*i].ops.len());
-    let (mut left, mut spare) = (budget, budget);
+    let mut left = budget;
+    let mut spare = budget;
     let mut verdict = Ruling::Linearizable;
     let mut failure: Option<Failure> = None;
     for i in order {

@@ -146,7 +146,8 @@ impl<'a> Partition<'a> {
         let mut wrong = |name, text| found.push(Anomaly { name, op: op.id.clone(), at, text });
         match self.offsets.get(&offset) {
             Some(known) if known.value != value => {
-                let (first, by) = (known.value, known.op);
+                let first = known.value;
+                let by = known.op;
                 let text = format!("{name}@{offset} is {value}; to {by} it was {first}");
                 wrong("inconsistent-offsets", text);
             }

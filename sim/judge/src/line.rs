@@ -72,7 +72,8 @@ pub fn parse(line: &str) -> Result<History, String> {
     readable(&line)?;
     let id = id(&line)?;
     let model = model(&line)?;
-    let (nil_is_absent, ops) = (nil_is_absent(&line)?, ops(&line)?);
+    let nil_is_absent = nil_is_absent(&line)?;
+    let ops = ops(&line)?;
     let reader = Reader { model, nil_is_absent };
     let mut events = Vec::new();
     let mut read = Vec::new();
@@ -174,7 +175,8 @@ impl Raw<'_> {
 
     /// The operation, once it is known what was asked for.
     fn asks<A>(&self, action: A) -> Op<A> {
-        let (id, client) = (self.id.clone(), self.client.clone());
+        let id = self.id.clone();
+        let client = self.client.clone();
         Op { id, client, action, call: self.call, ret: self.ret, status: self.status }
     }
 }
@@ -221,7 +223,8 @@ pub(crate) fn raw(op: &Value) -> Result<Raw<'_>, String> {
         Some(_) => return Err("`in` is not a list".to_string()),
     };
     let out = op.get("out").unwrap_or(&Value::Null);
-    let (client, key) = (word("client")?, word("key")?);
+    let client = word("client")?;
+    let key = word("key")?;
     Ok(Raw { id, client, key, f, input, out, call, ret, status })
 }
 

@@ -68,7 +68,8 @@ pub(crate) struct Path {
 impl Path {
     /// Whether appending may lead from `state` to what was found.
     pub(crate) fn continues(&self, state: State) -> bool {
-        let (shape, found) = (state.shape, self.state);
+        let shape = state.shape;
+        let found = self.state;
         state == found
             || match found.shape {
                 Shape::Text | Shape::List if shape == Shape::Absent => true,
@@ -380,7 +381,8 @@ fn task(source: usize, op: &Op) -> Option<Task> {
         (Action::Read(_), _) => return None,
         (Action::Write(value), _) => Kind::Write(State::of(value)),
         (Action::Append(item, at), _) => {
-            let (at, state) = (at.filter(|_| required), State::of(item));
+            let at = at.filter(|_| required);
+            let state = State::of(item);
             Kind::Append { item: item.clone(), state, at }
         }
         (Action::Cas(old, new, done), _) => {

@@ -109,7 +109,8 @@ impl<'a> Search<'a> {
         events.sort_unstable();
         let count = events.len() as u32;
         let mut entries = vec![(u32::MAX, false)];
-        let (mut call, mut ret) = (vec![HEAD; n], vec![HEAD; n]);
+        let mut call = vec![HEAD; n];
+        let mut ret = vec![HEAD; n];
         for (at, (_, returns, task)) in (1..).zip(&events) {
             entries.push((*task, !returns));
             let place = if *returns { &mut ret } else { &mut call };
@@ -177,13 +178,15 @@ impl<'a> Search<'a> {
     }
 
     fn unlink(&mut self, entry: u32) {
-        let (prev, next) = (self.prev[entry as usize], self.next[entry as usize]);
+        let prev = self.prev[entry as usize];
+        let next = self.next[entry as usize];
         self.next[prev as usize] = next;
         self.prev[next as usize] = prev;
     }
 
     fn relink(&mut self, entry: u32) {
-        let (prev, next) = (self.prev[entry as usize], self.next[entry as usize]);
+        let prev = self.prev[entry as usize];
+        let next = self.next[entry as usize];
         self.next[prev as usize] = entry;
         self.prev[next as usize] = entry;
     }
@@ -237,7 +240,9 @@ impl<'a> Search<'a> {
             }
             let task = self.candidates[frame.next];
             frame.next += 1;
-            let (after, state, class) = (frame.after, frame.state, frame.class);
+            let after = frame.after;
+            let state = frame.state;
+            let class = frame.class;
             self.undo(after);
             let then = self.applied(task, state, class);
             self.lift(task);
@@ -304,7 +309,9 @@ impl<'a> Search<'a> {
             candidates[begin..].sort_by_key(|t| (tasks[*t as usize].ret, *t));
         }
         self.candidates = candidates;
-        let (after, end, first) = (self.trail.len(), self.candidates.len(), self.first_read);
+        let after = self.trail.len();
+        let end = self.candidates.len();
+        let first = self.first_read;
         frames.push(Frame { before, after, state, class, next: begin, end, first, begin });
         Some(Step::Node)
     }
@@ -372,7 +379,8 @@ impl<'a> Search<'a> {
     /// Does all tasks that change nothing and may come now. The position of the first return left.
     fn settle(&mut self, state: State) -> i64 {
         loop {
-            let (mut entry, before) = (self.next[HEAD as usize], self.trail.len());
+            let mut entry = self.next[HEAD as usize];
+            let before = self.trail.len();
             while entry != HEAD {
                 let (task, calls) = self.entries[entry as usize];
                 if !calls {

@@ -34,7 +34,8 @@ fn permute(line: &Value, ops: &[&Value], last: i64, done: &mut [bool], states: &
         if ops[i]["call"].as_i64().unwrap() > due {
             continue;
         }
-        let (model, f) = (line["model"].as_str().unwrap(), ops[i]["f"].as_str().unwrap());
+        let model = line["model"].as_str().unwrap();
+        let f = ops[i]["f"].as_str().unwrap();
         let key = if model == "kv" { ops[i]["key"].to_string() } else { String::new() };
         let mut state = states.get(&key).cloned().unwrap_or(match (model, &line["init"]) {
             ("log", Value::Null) => json!([]),

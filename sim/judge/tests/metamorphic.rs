@@ -62,7 +62,8 @@ fn only_the_order_of_positions_counts() {
             op["ret"] = stretch(&op["ret"]);
         });
         other["ops"].as_array_mut().unwrap().reverse();
-        let (a, b) = (judged(&line), judged(&other));
+        let a = judged(&line);
+        let b = judged(&other);
         assert_eq!(
             (a.verdict, a.prefix_events, a.op),
             (b.verdict, b.prefix_events, b.op),
@@ -76,7 +77,8 @@ fn what_failed_can_be_left_out() {
     for line in lines() {
         let mut other = line.clone();
         other["ops"].as_array_mut().unwrap().retain(|op| op["status"] != "fail");
-        let (a, b) = (judged(&line), judged(&other));
+        let a = judged(&line);
+        let b = judged(&other);
         assert_eq!((a.verdict, a.op), (b.verdict, b.op), "{line}");
     }
 }
@@ -99,7 +101,8 @@ fn keys_are_independent() {
     let mut seen = [0; 3];
     for seed in 0..1_500 {
         let shape = shape(seed % 2 == 0);
-        let (a, b) = (history(&shape, &mut Rng(seed)), history(&shape, &mut Rng(seed + 70_000)));
+        let a = history(&shape, &mut Rng(seed));
+        let b = history(&shape, &mut Rng(seed + 70_000));
         let mut both = mapped(&a, |op| {
             op["call"] = json!(op["call"].as_i64().unwrap() * 2);
             op["ret"] = op["ret"].as_i64().map_or(Value::Null, |at| json!(at * 2));
@@ -111,7 +114,8 @@ fn keys_are_independent() {
         });
         both["ops"].as_array_mut().unwrap().extend(other["ops"].as_array().unwrap().clone());
         // One history has one word on what null says.
-        let (mut a, mut b) = (a, b);
+        let mut a = a;
+        let mut b = b;
         a["nil_read"] = json!("absent");
         b["nil_read"] = json!("absent");
         both["nil_read"] = json!("absent");

@@ -61,7 +61,8 @@ pub fn wilson(hits: u64, all: u64) -> (f64, f64) {
     if all == 0 {
         return (0.0, 1.0);
     }
-    let (n, z) = (all as f64, 1.96);
+    let n = all as f64;
+    let z = 1.96;
     let p = hits as f64 / n;
     let middle = p + z * z / (2.0 * n);
     let half = z * (p * (1.0 - p) / n + z * z / (4.0 * n * n)).sqrt();
@@ -122,7 +123,8 @@ pub fn search(
     on: &mut dyn FnMut(&Rung),
 ) -> Result<Search, String> {
     let mut ladder: Vec<Rung> = Vec::new();
-    let (mut low, mut high) = (from, to);
+    let mut low = from;
+    let mut high = to;
     for round in 0..rounds {
         let inner = u64::from(round > 0);
         let steps = rungs - 1 + 2 * inner;
@@ -149,7 +151,8 @@ pub fn search(
 }
 
 fn measure(case: &Case, at: Time) -> Result<Rung, String> {
-    let (next, failed) = (AtomicUsize::new(1), AtomicUsize::new(0));
+    let next = AtomicUsize::new(1);
+    let failed = AtomicUsize::new(0);
     let trouble = std::sync::Mutex::new(None);
     std::thread::scope(|scope| {
         for _ in 0..case.jobs.max(1) {

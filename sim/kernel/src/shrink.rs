@@ -216,7 +216,8 @@ impl Work<'_> {
     /// Ends the load after an eighth, a quarter, a half or three quarters of its time.
     fn shorten(&mut self) -> bool {
         self.repeat(usize::MAX, |work| {
-            let (plan, load) = (work.plan(), work.best.load);
+            let plan = work.plan();
+            let load = work.best.load;
             let shorter = [1, 2, 4, 6].map(|n| Some(load / 8 * n).filter(|ns| *ns > 1_000_000));
             let plans = shorter.into_iter().flatten();
             let plans = plans.map(|ns| Plan { load: Some(ns), ..plan.clone() }).collect();
@@ -262,9 +263,11 @@ impl Work<'_> {
         build: &dyn Fn(&Plan, &[T]) -> Plan,
         stays: &dyn Fn(&T, &Seen) -> bool,
     ) -> bool {
-        let (mut improved, mut size) = (false, parts.len());
+        let mut improved = false;
+        let mut size = parts.len();
         while size > 0 && !self.spent {
-            let (mut at, mut dropped) = (0, false);
+            let mut at = 0;
+            let mut dropped = false;
             while at < parts.len() && !self.spent {
                 let plan = self.plan();
                 let starts: Vec<usize> =
@@ -318,7 +321,8 @@ impl Work<'_> {
             if self.spent || sturdy == INTERLEAVINGS {
                 break;
             }
-            let (before, mut plan) = (self.best.clone(), self.plan());
+            let before = self.best.clone();
+            let mut plan = self.plan();
             plan.exact[i].when = Some(when);
             if !self.takes(plan) {
                 continue;

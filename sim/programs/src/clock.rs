@@ -129,7 +129,8 @@ async fn nanosleep(call: Call) -> Outcome {
 }
 
 async fn clock_nanosleep(call: Call) -> Outcome {
-    let (clock, span) = (call.machine.host.clock(), timespec(&call, call.args[2])?);
+    let clock = call.machine.host.clock();
+    let span = timespec(&call, call.args[2])?;
     let (until, rest) = match call.int(1) & libc::TIMER_ABSTIME {
         0 => (clock.now() + span, call.args[3]),
         _ => (moment(&call, call.int(0), span)?, 0),
@@ -147,7 +148,8 @@ async fn timerfd_create(call: Call) -> Outcome {
 async fn timerfd_settime(call: Call) -> Outcome {
     let open = call.open(0)?;
     let Object::Timer(timer) = &open.object else { return Err(INVALID) };
-    let (every, first) = (timespec(&call, call.args[2])?, timespec(&call, call.args[2] + 16)?);
+    let every = timespec(&call, call.args[2])?;
+    let first = timespec(&call, call.args[2] + 16)?;
     let (left, was) = timer.left();
     timer.set(first_time(&call, timer.clock, first)?, every);
     call.fill(call.args[3], &[span(was), span(left)].concat())

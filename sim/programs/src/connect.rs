@@ -75,7 +75,8 @@ impl Call {
 const KIND: i32 = 0xf;
 
 async fn socket(call: Call) -> Outcome {
-    let (family, kind) = (call.int(0), call.int(1) & KIND);
+    let family = call.int(0);
+    let kind = call.int(1) & KIND;
     let known = [libc::AF_INET, libc::AF_INET6, libc::AF_UNIX, libc::AF_NETLINK].contains(&family);
     if !known {
         return Err(Errno(libc::EAFNOSUPPORT));
@@ -91,9 +92,11 @@ async fn socket(call: Call) -> Outcome {
 }
 
 async fn socketpair(call: Call) -> Outcome {
-    let (table, host) = (call.process().table(), &call.machine.host);
+    let table = call.process().table();
+    let host = &call.machine.host;
     let make = || Socket::new(host.clone(), libc::AF_UNIX, call.int(1) & KIND);
-    let (one, other) = (make(), make());
+    let one = make();
+    let other = make();
     let (ends, others) = pair(&one, &other);
     let nameless = Address::Local(Vec::new());
     one.connected(ends, nameless.clone(), nameless.clone());
@@ -163,7 +166,8 @@ async fn listen(call: Call) -> Outcome {
     }
     let backlog = Backlog::new(socket.family, socket.bell.clone());
     if let Address::Inet(ip, port) = socket.local() {
-        let (address, only_here) = (SocketAddr::new(ip, port).to_string(), ip.is_loopback());
+        let address = SocketAddr::new(ip, port).to_string();
+        let only_here = ip.is_loopback();
         call.machine.host.emit(ProgramEvent::Listens { address, only_here });
     }
     // Other hosts come by IPv4, so they never reach a socket that is for IPv6 only.

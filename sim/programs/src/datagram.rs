@@ -43,7 +43,8 @@ impl Links {
         let packet = [&from.to_be_bytes(), data].concat();
         let known = lock(&self.0).get(to).filter(|queue| !queue.is_abandoned()).cloned();
         let queue = known.unwrap_or_else(|| {
-            let (bell, address) = (Arc::<Bell>::default(), Addr(format!("{there}:{port}/udp")));
+            let bell = Arc::<Bell>::default();
+            let address = Addr(format!("{there}:{port}/udp"));
             let queue = Queue::new(CONNECTION, true, bell, Arc::default());
             let mut links = lock(&self.0);
             if links.len() >= MOST {
@@ -89,8 +90,10 @@ pub async fn listen(machine: &Arc<Machine>, port: u16, socket: &Arc<Socket>) -> 
     let address = Addr(format!("{}:{port}/udp", host.name()));
     let listener = Arc::new(host.net().listen(&address).await?);
     *lock(&socket.ear) = Some(listener.clone());
-    let (me, over) = (host.clone(), socket.over.clone());
-    let (machine, socket) = (Arc::downgrade(machine), Arc::downgrade(socket));
+    let me = host.clone();
+    let over = socket.over.clone();
+    let machine = Arc::downgrade(machine);
+    let socket = Arc::downgrade(socket);
     host.thread("main").spawn("datagrams", async move {
         loop {
             let mut accepting = Box::pin(listener.accept());

@@ -226,9 +226,10 @@ async fn close(call: Call) -> Outcome {
 }
 
 async fn close_range(call: Call) -> Outcome {
-    let (table, passing) =
-        (call.process().table(), call.args[2] & u64::from(libc::CLOSE_RANGE_CLOEXEC) != 0);
-    let (first, last) = (call.args[0] as u32, call.args[1] as u32);
+    let table = call.process().table();
+    let passing = call.args[2] & u64::from(libc::CLOSE_RANGE_CLOEXEC) != 0;
+    let first = call.args[0] as u32;
+    let last = call.args[1] as u32;
     for number in table.numbers().into_iter().filter(|n| (first..=last).contains(&(*n as u32))) {
         if passing {
             lock(&table.0).entry(number).and_modify(|slot| slot.passing = true);
@@ -265,7 +266,9 @@ fn bounded(number: i32) -> Outcome<i32> {
 }
 
 pub async fn fcntl(call: Call) -> Outcome {
-    let (table, number, argument) = (call.process().table(), call.int(0), call.int(2));
+    let table = call.process().table();
+    let number = call.int(0);
+    let argument = call.int(2);
     let open = table.get(number)?;
     Ok(match call.int(1) {
         libc::F_DUPFD => i64::from(table.put_from(bounded(argument)?, open, false)),

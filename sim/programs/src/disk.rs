@@ -401,7 +401,9 @@ impl Disk {
                 return;
             }
         }
-        let (clock, disk, log) = (self.host.clock(), self.disk.clone(), self.log.clone());
+        let clock = self.host.clock();
+        let disk = self.disk.clone();
+        let log = self.log.clone();
         self.host.thread("main").spawn("journal", async move {
             clock.sleep(COMMIT).await;
             lock(&log).due = false;

@@ -115,7 +115,8 @@ impl Epoll {
 
     /// Up to so many events: (what, and the program's word for it).
     fn collect(&self, most: usize) -> Vec<(u32, u64)> {
-        let (mut found, mut back) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut back = Vec::new();
         while found.len() < most {
             let Some((key, open, events, data)) = self.first() else { break };
             let Some(open) = open else { continue };
@@ -145,7 +146,9 @@ impl Epoll {
         let key = inner.list.pop_front()?;
         let interest = inner.interests.get_mut(&key)?;
         interest.listed = false;
-        let (open, events, data) = (interest.open.upgrade(), interest.events, interest.data);
+        let open = interest.open.upgrade();
+        let events = interest.events;
+        let data = interest.data;
         let armed = events != libc::EPOLLONESHOT as u32;
         if open.is_none() {
             inner.interests.remove(&key);
@@ -163,13 +166,15 @@ async fn create1(call: Call) -> Outcome {
 }
 
 async fn ctl(call: Call) -> Outcome {
-    let (queue, open) = (call.open(0)?, call.open(2)?);
+    let queue = call.open(0)?;
+    let open = call.open(2)?;
     let Object::Epoll(epoll) = &queue.object else { return Err(INVALID) };
     let unwatched = matches!(open.object, Object::File(_) | Object::Folder(_) | Object::Text(_));
     if unwatched || matches!(open.object, Object::Null | Object::Zero) {
         return Err(Errno(libc::EPERM));
     }
-    let (number, there) = (call.int(2), epoll.find(call.int(2), &open));
+    let number = call.int(2);
+    let there = epoll.find(call.int(2), &open);
     let event = || -> Outcome<(u32, u64)> {
         let bytes = call.read(call.args[3], 12)?;
         Ok((int(&bytes[..4]), long(&bytes[4..])))
@@ -203,7 +208,8 @@ async fn wait2(call: Call) -> Outcome {
 }
 
 async fn events(call: &Call, within: Option<Duration>, mask: u64) -> Outcome {
-    let (queue, clock) = (call.open(0)?, call.machine.host.clock());
+    let queue = call.open(0)?;
+    let clock = call.machine.host.clock();
     let Object::Epoll(epoll) = &queue.object else { return Err(INVALID) };
     let most = usize::try_from(call.int(2)).ok().filter(|most| *most > 0).ok_or(INVALID)?;
     let until = within.map(|within| clock.now() + within);

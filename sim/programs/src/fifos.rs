@@ -72,7 +72,8 @@ pub async fn open(call: &Call, node: &Node, flags: i32) -> Outcome<Object> {
             Arc::new(Fifo { queue, ends: Mutex::default(), opened: Arc::default() })
         })
         .clone();
-    let (access, waits) = (flags & libc::O_ACCMODE, flags & libc::O_NONBLOCK == 0);
+    let access = flags & libc::O_ACCMODE;
+    let waits = flags & libc::O_NONBLOCK == 0;
     let ends: &[usize] = match access {
         libc::O_RDONLY => &[READS],
         libc::O_WRONLY => &[WRITES],

@@ -63,7 +63,8 @@ impl Open {
                 at
             }
         };
-        let (machine, end) = (self.machine()?, at + data.len() as u64);
+        let machine = self.machine()?;
+        let end = at + data.len() as u64;
         machine.disk.wrote(&self.node, end > before);
         machine.twins.wrote(self.node.number, at, data);
         Ok(end)
@@ -143,8 +144,10 @@ async fn memfd_create(call: Call) -> Outcome {
 }
 
 async fn openat(call: Call) -> Outcome {
-    let (folder, text) = (call.int(0), call.text(call.args[1])?);
-    let (flags, mode) = (call.int(2), call.args[3] as u32);
+    let folder = call.int(0);
+    let text = call.text(call.args[1])?;
+    let flags = call.int(2);
+    let mode = call.args[3] as u32;
     let is = |flag: i32| flags & flag == flag;
     if let Some(number) = descriptor(&call, &text) {
         let table = call.process().table();
@@ -157,7 +160,8 @@ async fn openat(call: Call) -> Outcome {
         true => resolve_link(&call, folder, &text)?,
         false => resolve(&call, folder, &text)?,
     };
-    let (found, writes) = (find(&call, &path), flags & libc::O_ACCMODE != libc::O_RDONLY);
+    let found = find(&call, &path);
+    let writes = flags & libc::O_ACCMODE != libc::O_RDONLY;
     if is(libc::O_CREAT | libc::O_EXCL) && !matches!(found, Found::Nothing) {
         return Err(Errno(libc::EEXIST));
     }
@@ -231,7 +235,8 @@ async fn lseek(call: Call) -> Outcome {
         Object::Null | Object::Zero | Object::Random => return Ok(0),
         _ => return Err(Errno(libc::ESPIPE)),
     };
-    let (by, here) = (call.args[1] as i64, open.position.load(Relaxed) as i64);
+    let by = call.args[1] as i64;
+    let here = open.position.load(Relaxed) as i64;
     let to = match call.int(2) {
         libc::SEEK_SET => by,
         libc::SEEK_CUR => here.checked_add(by).ok_or(Errno(libc::EOVERFLOW))?,
@@ -249,7 +254,8 @@ async fn lseek(call: Call) -> Outcome {
 }
 
 async fn sync_one(call: &Call, data: bool) -> Outcome {
-    let (open, disk) = (call.open(0)?, &call.machine.disk);
+    let open = call.open(0)?;
+    let disk = &call.machine.disk;
     match &open.object {
         Object::File(file) => {
             call.machine.twins.collect(file.node.number).await?;
@@ -315,11 +321,13 @@ async fn truncate(call: Call) -> Outcome {
 async fn fallocate(call: Call) -> Outcome {
     let open = call.open(0)?;
     let file = file(&open)?;
-    let (at, len) = (call.args[2] as i64, call.args[3] as i64);
+    let at = call.args[2] as i64;
+    let len = call.args[3] as i64;
     if at < 0 || len <= 0 {
         return Err(INVALID);
     }
-    let (mode, end) = (call.int(1), at.checked_add(len).ok_or(Errno(libc::EFBIG))? as u64);
+    let mode = call.int(1);
+    let end = at.checked_add(len).ok_or(Errno(libc::EFBIG))? as u64;
     match mode {
         0 if end > file.file.len().await? => file.cut(end).await?,
         0 | libc::FALLOC_FL_KEEP_SIZE => {}

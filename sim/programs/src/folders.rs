@@ -70,7 +70,8 @@ impl Listing {
 
     /// The next entries, as many as have room.
     fn next(&self, call: &Call, room: usize) -> Outcome<Vec<u8>> {
-        let (mut read, mut out) = (lock(&self.read), Vec::new());
+        let mut read = lock(&self.read);
+        let mut out = Vec::new();
         let (entries, done) = &mut *read;
         let entries = entries.get_or_insert_with(|| look(call, &self.path()));
         while let Some((number, kind, name)) = entries.get(*done) {
@@ -155,7 +156,8 @@ async fn rmdir(call: Call) -> Outcome {
 }
 
 async fn unlinkat(call: Call) -> Outcome {
-    let (path, a_folder) = (named(&call, 0)?, call.int(2) & libc::AT_REMOVEDIR != 0);
+    let path = named(&call, 0)?;
+    let a_folder = call.int(2) & libc::AT_REMOVEDIR != 0;
     if a_folder != (own(&call, &path)?.kind == Kind::Folder) {
         return Err(Errno(if a_folder { libc::ENOTDIR } else { libc::EISDIR }));
     }
@@ -163,7 +165,9 @@ async fn unlinkat(call: Call) -> Outcome {
 }
 
 async fn renameat2(call: Call) -> Outcome {
-    let (from, to, flags) = (named(&call, 0)?, named(&call, 2)?, call.args[4] as u32);
+    let from = named(&call, 0)?;
+    let to = named(&call, 2)?;
+    let flags = call.args[4] as u32;
     if flags & !libc::RENAME_NOREPLACE != 0 {
         return Err(INVALID);
     }
@@ -191,7 +195,8 @@ fn same_device(from: &str, to: &str) -> Outcome<()> {
 }
 
 async fn linkat(call: Call) -> Outcome {
-    let (from, to) = (named(&call, 0)?, free(&call, 2)?);
+    let from = named(&call, 0)?;
+    let to = free(&call, 2)?;
     same_device(&from, &to)?;
     match find(&call, &from) {
         Found::Disk(_) => call.machine.disk.link(&from, &to).map(|()| 0),

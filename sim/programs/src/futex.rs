@@ -70,7 +70,8 @@ impl Futexes {
                 lock(&self.0.0).retain(|waiter| !Arc::ptr_eq(waiter, &self.1));
             }
         }
-        let (word, woken) = (Mutex::new(word), AtomicBool::new(false));
+        let word = Mutex::new(word);
+        let woken = AtomicBool::new(false);
         let waiter = Arc::new(Waiter { word, bits, woken, bell: Arc::default() });
         lock(&self.0).push_back(waiter.clone());
         let leaves = Leaves(self, waiter);
@@ -89,12 +90,14 @@ impl Futexes {
 
 async fn futex(call: Call) -> Outcome {
     let [at, operation, value, fourth, other, bits] = call.args;
-    let (operation, value) = (operation as i32, value as u32);
+    let operation = operation as i32;
+    let value = value as u32;
     let word_at = |at: u64| match operation & libc::FUTEX_PRIVATE_FLAG {
         0 => common(call.process(), at).unwrap_or((0, at)),
         _ => (call.process().memory.load(Relaxed), at),
     };
-    let (word, count) = (word_at(at), value as usize);
+    let word = word_at(at);
+    let count = value as usize;
     let futexes = &call.machine.futexes;
     match operation & !(libc::FUTEX_PRIVATE_FLAG | libc::FUTEX_CLOCK_REALTIME) {
         kind @ (libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET) => {
@@ -170,7 +173,8 @@ pub fn abandon(machine: &Machine, thread: &Thread) {
         (os::read(real, at, &mut bytes) == 8).then(|| u64::from_le_bytes(bytes))
     };
     let give_up = |entry: u64, offset: u64| {
-        let (at, mut word) = (entry.wrapping_add(offset), [0; 4]);
+        let at = entry.wrapping_add(offset);
+        let mut word = [0; 4];
         os::read(real, at, &mut word);
         let word = u32::from_le_bytes(word);
         if word & OWNER == thread.id {
@@ -216,7 +220,8 @@ fn take(call: &Call, at: u64) -> Outcome {
 /// `FUTEX_WAKE_OP`: changes a word, and says whether what it was compares as asked.
 fn change(call: &Call, at: u64, how: u32) -> Outcome<bool> {
     let argument = |bits: u32| ((bits << 20) as i32 >> 20) as u32;
-    let (operand, compared) = (argument(how >> 12), argument(how));
+    let operand = argument(how >> 12);
+    let compared = argument(how);
     let operand = if how >> 31 == 1 { 1 << (operand & 31) } else { operand };
     let old = call.word(at)?;
     let new = match how >> 28 & 7 {
@@ -228,7 +233,8 @@ fn change(call: &Call, at: u64, how: u32) -> Outcome<bool> {
         _ => return Err(INVALID),
     };
     call.write(at, &new.to_le_bytes())?;
-    let (old, compared) = (old as i32, compared as i32);
+    let old = old as i32;
+    let compared = compared as i32;
     Ok(match how >> 24 & 15 {
         0 => old == compared,
         1 => old != compared,

@@ -115,7 +115,8 @@ async fn accept(host: Host, port: u16, door: Arc<Door>) {
 pub fn dial(host: &Host, socket: &Arc<Socket>, to: Address, framed: bool) -> Outcome<()> {
     let Address::Inet(ip, port) = &to else { return Err(Errno(libc::EAFNOSUPPORT)) };
     let name = host_at(*ip).ok_or(Errno(libc::ENETUNREACH))?;
-    let (address, me) = (Addr(format!("{name}:{port}")), host.clone());
+    let address = Addr(format!("{name}:{port}"));
+    let me = host.clone();
     let socket = Arc::downgrade(socket);
     host.thread("main").spawn("dial", async move {
         let dialled = me.net().dial(&address, DIAL, Style::Stream).await;

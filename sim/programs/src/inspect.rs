@@ -85,7 +85,8 @@ pub fn inspect(program: &Path) -> Result<Report, String> {
     let mut report = Report::default();
     let (first, bytes) = readable(program)?;
     let mut waiting = vec![(first, bytes)];
-    let (mut imported, mut library) = (BTreeMap::<String, PathBuf>::new(), None);
+    let mut imported = BTreeMap::<String, PathBuf>::new();
+    let mut library = None;
     while let Some((path, bytes)) = waiting.pop() {
         if report.files.contains(&path) {
             continue;
@@ -136,7 +137,8 @@ fn needs(path: &Path, bytes: &[u8]) -> Result<(Vec<String>, Vec<PathBuf>), Strin
     let header = elf::FileHeader64::<object::Endianness>::parse(bytes).map_err(bad)?;
     let endian = header.endian().map_err(bad)?;
     let sections = header.sections(endian, bytes).map_err(bad)?;
-    let (mut needed, mut folders) = (Vec::new(), Vec::new());
+    let mut needed = Vec::new();
+    let mut folders = Vec::new();
     for segment in header.program_headers(endian, bytes).map_err(bad)? {
         let Some(entries) = segment.dynamic(endian, bytes).map_err(bad)? else { continue };
         let Some((_, link)) = sections.dynamic(endian, bytes).map_err(bad)? else { continue };
@@ -218,8 +220,9 @@ impl<'a> Library<'a> {
     /// The calls that a function makes, and those that it calls for that.
     fn calls(&self, function: &str) -> BTreeSet<i64> {
         let Some(first) = self.functions.get(function) else { return BTreeSet::new() };
-        let (mut found, mut seen, mut level) =
-            (BTreeSet::new(), BTreeSet::from([first.0]), vec![*first]);
+        let mut found = BTreeSet::new();
+        let mut seen = BTreeSet::from([first.0]);
+        let mut level = vec![*first];
         for _ in 0..=DEPTH {
             let mut next = Vec::new();
             for (at, len) in level {

@@ -146,7 +146,8 @@ pub fn ioctl(call: &Call, request: u64, at: u64) -> Option<Outcome> {
 
 /// Writes names and addresses where an `ifconf` says, as many as have room.
 fn list(call: &Call, at: u64, all: &[(&str, Vec<u8>)]) -> Outcome {
-    let (room, to) = (call.word(at)? as usize, call.long(at + 8)?);
+    let room = call.word(at)? as usize;
+    let to = call.long(at + 8)?;
     let mut out = Vec::new();
     for (name, address) in all {
         let mut one = name.as_bytes().to_vec();

@@ -268,7 +268,8 @@ fn place(call: &Call) -> Option<u64> {
 }
 
 async fn sendfile(call: Call) -> Outcome {
-    let (to, from) = (call.open(0)?, call.open(1)?);
+    let to = call.open(0)?;
+    let from = call.open(1)?;
     if !matches!(from.object, Object::File(_) | Object::Text(_)) {
         return Err(INVALID);
     }
@@ -325,7 +326,8 @@ async fn ioctl(call: Call) -> Outcome {
 }
 
 async fn pipe2(call: Call) -> Outcome {
-    let ((reader, writer), table) = (crate::queue::pipe(), call.process().table());
+    let (reader, writer) = crate::queue::pipe();
+    let table = call.process().table();
     let read = table.put(Object::Reader(reader), call.int(1) & !libc::O_ACCMODE);
     let write = table.put(Object::Writer(writer), call.int(1) | libc::O_WRONLY);
     call.write(call.args[0], &[read.to_le_bytes(), write.to_le_bytes()].concat()).map(|()| 0)

@@ -75,7 +75,8 @@ pub async fn start(machine: &Arc<Machine>) -> io::Result<Arc<Process>> {
 
 /// Has a thread's process execute the program at `path`; the other arguments are those of `execve`.
 fn become_program(call: &Call, path: &str, args: [u64; 6]) -> Outcome<()> {
-    let (thread, process) = (&call.thread, call.process());
+    let thread = &call.thread;
+    let process = call.process();
     let at = call.lend(path)?;
     let made = lock(&thread.tracee).make(libc::SYS_execve, [at, args[1], args[2], 0, 0, 0])?;
     match made {
@@ -157,7 +158,8 @@ async fn clone(call: Call) -> Outcome {
 /// Makes a thread or a process. Arguments: flags, stack, where to write its number in the parent and in the
 /// child, and its thread-locals.
 async fn begin(call: &Call, args: [u64; 6]) -> Outcome {
-    let (machine, parent) = (&call.machine, call.process());
+    let machine = &call.machine;
+    let parent = call.process();
     let [flags, stack, parent_number, child_number, ..] = args;
     let is = |flag: i32| flags & flag as u64 != 0;
     let apart = libc::CLONE_NEWNS | libc::CLONE_NEWUSER | libc::CLONE_NEWPID | libc::CLONE_NEWNET;
@@ -222,7 +224,8 @@ fn make(call: &Call, args: [u64; 6]) -> Outcome<Real> {
 }
 
 async fn exit(call: Call) -> Outcome {
-    let (machine, thread) = (&call.machine, &call.thread);
+    let machine = &call.machine;
+    let thread = &call.thread;
     let mates = machine.turns.threads();
     if !mates.iter().any(|t| t.process.id == thread.process.id && t.id != thread.id) {
         end(machine, call.process(), (call.int(0) & 0xff) << 8);

@@ -27,7 +27,8 @@ pub struct Backlog {
 
 impl Backlog {
     pub fn new(family: i32, bell: Arc<Bell>) -> Arc<Backlog> {
-        let (waiting, door) = (Mutex::new(Some(VecDeque::new())), Mutex::default());
+        let waiting = Mutex::new(Some(VecDeque::new()));
+        let door = Mutex::default();
         Arc::new(Backlog { waiting, family, bell, door })
     }
 
@@ -136,7 +137,9 @@ impl Ports {
         if !shared && inner.owners.iter().any(taken) {
             return Err(Errno(libc::EADDRINUSE));
         }
-        let (kind, family, owner) = (socket.kind, socket.family, Arc::downgrade(socket));
+        let kind = socket.kind;
+        let family = socket.family;
+        let owner = Arc::downgrade(socket);
         inner.owners.push(Owner { kind, family, address: address.clone(), socket: owner });
         Ok(address)
     }

@@ -162,7 +162,8 @@ pub async fn fcntl(call: &Call, open: &Arc<Descriptor>) -> Outcome {
         libc::SEEK_END => file.file.len().await? as i64,
         _ => 0,
     };
-    let (start, len) = (base.checked_add(signed(8)).ok_or(INVALID)?, signed(16));
+    let start = base.checked_add(signed(8)).ok_or(INVALID)?;
+    let len = signed(16);
     let (from, to) = match len {
         0 => (start, i64::MAX),
         len if len > 0 => (start, start.saturating_add(len)),

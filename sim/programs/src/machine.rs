@@ -180,9 +180,11 @@ impl Machine {
     }
 
     async fn live(self: &Arc<Machine>, main: &Arc<Process>) -> io::Result<()> {
-        let (mut stopping, mut stopped) = (std::pin::pin!(self.stop(main)), false);
+        let mut stopping = std::pin::pin!(self.stop(main));
+        let mut stopped = false;
         let mut unpaid = 0;
-        let (mut rest, mut continue_spinning) = (Duration::from_millis(1), false);
+        let mut rest = Duration::from_millis(1);
+        let mut continue_spinning = false;
         loop {
             std::future::poll_fn(|cx| {
                 stopped = stopped || stopping.as_mut().poll(cx).is_ready();

@@ -190,7 +190,8 @@ async fn mmap(call: Call) -> Outcome {
             let path = format!("/proc/{}/fd/{}", std::process::id(), twin.memory.as_raw_fd());
             let at = map(&call, &path, libc::O_RDWR, asked)?;
             if shared {
-                let (file, [_, len, .., from]) = (file.node.number, call.args);
+                let file = file.node.number;
+                let [_, len, .., from] = call.args;
                 lock(&call.process().shares).push(Mapped { at: at as u64, len, file, from });
             }
             Ok(at)
@@ -217,7 +218,8 @@ pub fn map(call: &Call, path: &str, flags: i32, how: [u64; 5]) -> Outcome {
 
 /// The twin of a file, made if there is none yet.
 async fn twin(call: &Call, file: &Open, writes: bool) -> Outcome<Arc<Twin>> {
-    let (twins, number) = (&call.machine.twins, file.node.number);
+    let twins = &call.machine.twins;
+    let number = file.node.number;
     let twin = match twins.find(number) {
         Some(twin) => twin,
         None => {
@@ -260,7 +262,8 @@ fn watch(call: &Call) {
     if call.machine.twins.watched.swap(true, Relaxed) {
         return;
     }
-    let (machine, clock) = (Arc::downgrade(&call.machine), call.machine.host.clock());
+    let machine = Arc::downgrade(&call.machine);
+    let clock = call.machine.host.clock();
     call.machine.host.thread("main").spawn("mappings", async move {
         let mut seen = 0;
         loop {

@@ -68,7 +68,8 @@ async fn post(
     call.name_source(socket).await?;
     let host = &call.machine.host;
     if to.is_here(host.name()) {
-        let (letter, deadline) = (Bytes::copy_from_slice(data), socket.deadline(libc::SO_SNDTIMEO));
+        let letter = Bytes::copy_from_slice(data);
+        let deadline = socket.deadline(libc::SO_SNDTIMEO);
         let from = call.machine.source(socket, &to);
         loop {
             match call.listener(socket.kind, &to, Some(&from)) {
@@ -130,7 +131,8 @@ pub async fn receive(
     let all = flags & libc::MSG_WAITALL != 0 && socket.kind == libc::SOCK_STREAM;
     let waits = open.waits() && flags & libc::MSG_DONTWAIT == 0;
     let deadline = socket.deadline(libc::SO_RCVTIMEO);
-    let (mut so_far, mut from) = (Taken::default(), None);
+    let mut so_far = Taken::default();
+    let mut from = None;
     loop {
         let room = most - so_far.data.len();
         let (mut more, sender) =
@@ -190,7 +192,9 @@ fn header(call: &Call) -> Outcome<[u64; 6]> {
 
 /// The descriptors that a message carries with it.
 fn carried(call: &Call, control: u64, len: u64) -> Outcome<Vec<Arc<Descriptor>>> {
-    let (mut at, end, mut found) = (control, control + len, Vec::new());
+    let mut at = control;
+    let end = control + len;
+    let mut found = Vec::new();
     while at != 0 && at + 16 <= end {
         let size = call.long(at)?;
         let [level, kind] = [call.word(at + 8)? as i32, call.word(at + 12)? as i32];
@@ -274,7 +278,8 @@ const MANY: u64 = 64;
 /// Sends or receives several messages; how many it were.
 async fn many(call: Call) -> Outcome {
     let receives = call.number == libc::SYS_recvmmsg;
-    let (count, mut flags) = (u64::from(call.args[2] as u32).min(1024), call.args[3]);
+    let count = u64::from(call.args[2] as u32).min(1024);
+    let mut flags = call.args[3];
     for index in 0..count {
         let at = call.args[1] + index * MANY;
         let one = Call { args: [call.args[0], at, flags, 0, 0, 0], ..call.clone() };

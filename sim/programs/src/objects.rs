@@ -72,7 +72,8 @@ impl Timer {
     pub fn set(&self, next: Option<Mono>, every: Duration) {
         *lock(&self.set) = Times { next, every };
         let alarm = self.alarm.get_or_init(|| {
-            let (bell, set) = (self.bell.clone(), Arc::downgrade(&self.set));
+            let bell = self.bell.clone();
+            let set = Arc::downgrade(&self.set);
             Alarm::begin(&self.host, move |at| {
                 bell.ring();
                 lock(&*set.upgrade()?).after(at)

@@ -60,7 +60,8 @@ fn pointers(texts: &[CString]) -> Vec<*const c_char> {
 
 /// Starts a process that this thread traces. It stands before its `execve`.
 pub fn spawn(image: &Image, filter: &Filter) -> io::Result<Real> {
-    let (args, env) = (pointers(&image.args), pointers(&image.env));
+    let args = pointers(&image.args);
+    let env = pointers(&image.env);
     // SAFETY: the child of a process with threads may only call what is safe in a signal's handler until it
     // executes; `become_program` does so, and reads memory that was prepared here.
     let child = unsafe { libc::fork() };
@@ -313,7 +314,8 @@ pub fn clock_code() -> &'static [u8] {
     }
     // SAFETY: both are labels of the block above, one behind the other, and what lies between never changes.
     unsafe {
-        let (begin, end) = (&raw const clock_page_code, &raw const clock_page_end);
+        let begin = &raw const clock_page_code;
+        let end = &raw const clock_page_end;
         std::slice::from_raw_parts(begin, end.offset_from_unsigned(begin))
     }
 }

@@ -76,7 +76,8 @@ pub fn show(machine: &Machine, process: &Process) {
     if lock(&process.clock_page).is_some() {
         return;
     }
-    let (clock, wall) = (machine.host.clock().now().0, machine.host.clock().wall().0);
+    let clock = machine.host.clock().now().0;
+    let wall = machine.host.clock().wall().0;
     // The page is ahead by its readings; it must not go back.
     let last = process.shown.load(Relaxed);
     if clock == last || clock > last && clock - last <= READINGS {

@@ -38,7 +38,8 @@ async fn look(
     let always = (libc::POLLERR | libc::POLLHUP) as u32;
     loop {
         let_through(call, mask)?;
-        let (table, mut bells) = (call.process().table(), Vec::<Arc<Bell>>::new());
+        let table = call.process().table();
+        let mut bells = Vec::<Arc<Bell>>::new();
         if mask != 0 {
             bells.push(call.process().bell.clone());
         }

@@ -157,7 +157,8 @@ pub fn text(call: &Call, path: &str) -> Option<Vec<u8>> {
         "/proc/uptime" => b"1000.00 1000.00\n".to_vec(),
         "/proc/version" => b"Linux version 6.1.0\n".to_vec(),
         "/proc/meminfo" => {
-            let (all, free) = (MEMORY >> 10, MEMORY >> 11);
+            let all = MEMORY >> 10;
+            let free = MEMORY >> 11;
             format!("MemTotal: {all} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\n")
                 .into_bytes()
         }
@@ -204,12 +205,15 @@ fn about(process: &Process, name: &str) -> Option<Vec<u8>> {
         "stat" => {
             // Its parent, group and session; no terminal; faults and times of which nobody knows; priority,
             // niceness, threads, when it began; memory and its limit; and what follows. Source: proc(5).
-            let (id, parent, none) = (process.id, process.parent_id(), "0 ".repeat(9));
+            let id = process.id;
+            let parent = process.parent_id();
+            let none = "0 ".repeat(9);
             let began = format!("20 0 1 0 100 40960000 5000 {}{}", u64::MAX, " 0".repeat(27));
             format!("{id} ({short}) S {parent} {id} {id} 0 -1 {none}{began}\n").into_bytes()
         }
         "status" => {
-            let (id, parent) = (process.id, process.parent_id());
+            let id = process.id;
+            let parent = process.parent_id();
             let numbers = format!("Tgid:\t{id}\nPid:\t{id}\nPPid:\t{parent}\n");
             let user = format!("Uid:{0}\nGid:{0}\n", format!("\t{USER}").repeat(4));
             let head = format!("Name:\t{short}\nState:\tS (sleeping)\n{numbers}{user}");

@@ -302,7 +302,8 @@ impl Drop for Writer {
 
 /// Both ends of a new pipe.
 pub fn pipe() -> (Reader, Writer) {
-    let (reader, writer) = (Arc::<Bell>::default(), Arc::<Bell>::default());
+    let reader = Arc::<Bell>::default();
+    let writer = Arc::<Bell>::default();
     let queue = Queue::new(PIPE, false, reader.clone(), writer.clone());
     (
         Reader { queue: queue.clone(), bell: reader, named: Vec::new() },

@@ -37,7 +37,9 @@ struct Segment {
 pub struct Segments(Mutex<BTreeMap<i32, Segment>>);
 
 async fn shmget(call: Call) -> Outcome {
-    let (key, len, flags) = (call.int(0), call.args[1], call.int(2));
+    let key = call.int(0);
+    let len = call.args[1];
+    let flags = call.int(2);
     let mut segments = lock(&call.machine.segments.0);
     let there =
         segments.iter().find(|(_, s)| key != libc::IPC_PRIVATE && s.key == key && !s.removed);

@@ -100,7 +100,8 @@ async fn sigaction(call: Call) -> Outcome {
             libc::SIG_IGN => drop(actions.insert(call.int(0), Action::Ignore)),
             _ => {
                 let has = |flag: i32| flags & flag as u32 as u64 != 0;
-                let (restart, once) = (has(libc::SA_RESTART), has(libc::SA_RESETHAND));
+                let restart = has(libc::SA_RESTART);
+                let once = has(libc::SA_RESETHAND);
                 actions.insert(call.int(0), Action::Handle { restart, once });
             }
         }
@@ -248,7 +249,8 @@ fn of_number(call: &Call, id: u32) -> Outcome<Arc<Thread>> {
 }
 
 async fn kill(call: Call) -> Outcome {
-    let (which, signal) = (call.int(0), call.int(1));
+    let which = call.int(0);
+    let signal = call.int(1);
     if !(0..=64).contains(&signal) {
         return Err(INVALID);
     }
@@ -294,7 +296,8 @@ async fn queue(call: Call) -> Outcome {
 async fn tkill(call: Call) -> Outcome {
     // The newer call names the process first.
     let first = usize::from(call.number == libc::SYS_tgkill);
-    let (id, signal) = (call.args[first] as u32, call.int(first + 1));
+    let id = call.args[first] as u32;
+    let signal = call.int(first + 1);
     to_thread(&call, id, signal, told::sent(signal, libc::SI_TKILL, call.process().id))
 }
 
@@ -386,7 +389,8 @@ async fn signalfd4(call: Call) -> Outcome {
         fetched.mask.store(mask, Relaxed);
         return Ok(i64::from(call.int(0)));
     }
-    let (bell, process) = (call.process().bell.clone(), Arc::downgrade(call.process()));
+    let bell = call.process().bell.clone();
+    let process = Arc::downgrade(call.process());
     let fetched = Fetched { bell, process, mask: AtomicU64::new(mask) };
     call.give(Object::Signals(fetched), call.int(3))
 }

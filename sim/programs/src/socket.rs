@@ -84,7 +84,9 @@ impl Socket {
             options: BTreeMap::new(),
         });
         let letters = Mutex::default();
-        let (links, ear, over) = (Links::default(), Mutex::default(), Arc::default());
+        let links = Links::default();
+        let ear = Mutex::default();
+        let over = Arc::default();
         let bell = Arc::default();
         Arc::new(Socket { bell, kind, family, host, state, letters, links, ear, over })
     }
@@ -139,7 +141,8 @@ impl Socket {
         self.untold()?;
         let mut letters = lock(&self.letters);
         let (from, data) = letters.front().ok_or(AGAIN)?;
-        let (whole, data) = (data.len(), data[..data.len().min(most)].to_vec());
+        let whole = data.len();
+        let data = data[..data.len().min(most)].to_vec();
         let out = (from.clone(), Taken { data, whole, passed: Vec::new() });
         if !keep {
             letters.pop_front();
@@ -258,7 +261,8 @@ impl Socket {
             Role::Connects => 0,
             Role::Listens(backlog) => flag(!backlog.is_empty(), libc::EPOLLIN),
             Role::Connected(Ends { incoming, outgoing }) => {
-                let (no_more, mut shut) = (incoming.has_ended(), outgoing.has_ended());
+                let no_more = incoming.has_ended();
+                let mut shut = outgoing.has_ended();
                 // A local socket learns at once that the other one is gone.
                 shut |= self.family == libc::AF_UNIX && outgoing.is_abandoned();
                 flag(incoming.is_readable(), libc::EPOLLIN)
@@ -282,7 +286,8 @@ impl Socket {
         let state = lock(&self.state);
         let value =
             state.options.get(&(libc::SOL_SOCKET, option)).filter(|value| value.len() == 16)?;
-        let (seconds, micros) = (long(&value[..8]) as i64, long(&value[8..]) as i64);
+        let seconds = long(&value[..8]) as i64;
+        let micros = long(&value[8..]) as i64;
         if (seconds, micros) == (0, 0) {
             return None;
         }

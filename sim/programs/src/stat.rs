@@ -93,7 +93,8 @@ fn of_real(data: &std::fs::Metadata) -> Facts {
 }
 
 fn of_node(node: &Node, len: u64) -> Facts {
-    let (mode, changed) = (node.mode.load(Relaxed), node.changed.load(Relaxed));
+    let mode = node.mode.load(Relaxed);
+    let changed = node.changed.load(Relaxed);
     Facts { number: node.number, mode, len, changed, device: node.device(), links: node.links() }
 }
 

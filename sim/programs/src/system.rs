@@ -96,7 +96,8 @@ async fn getpgrp(call: Call) -> Outcome {
 }
 
 async fn setpgid(call: Call) -> Outcome {
-    let (which, group) = (call.args[0] as u32, call.args[1] as u32);
+    let which = call.args[0] as u32;
+    let group = call.args[1] as u32;
     let which = if which == 0 { call.process().id } else { which };
     let group = if group == 0 { which } else { group };
     let found = call.machine.processes().into_iter().find(|process| process.id == which);

@@ -51,7 +51,8 @@ impl Ticker {
 
 /// Sets a timer; a new request replaces the last one, and what was left of that is returned.
 fn set(call: &Call, id: i32, next: Option<Mono>, every: Duration) -> Outcome<(Duration, Duration)> {
-    let (machine, process) = (&call.machine, call.process());
+    let machine = &call.machine;
+    let process = call.process();
     let (before, alarm) = {
         let mut timers = lock(&process.timers);
         if id == ALARM {
@@ -62,7 +63,8 @@ fn set(call: &Call, id: i32, next: Option<Mono>, every: Duration) -> Outcome<(Du
         let before = timer.times.left(machine.host.clock().now());
         timer.times = Times { next, every };
         let alarm = timer.alarm.get_or_insert_with(|| {
-            let (machine, process) = (Arc::downgrade(machine), Arc::downgrade(process));
+            let machine = Arc::downgrade(machine);
+            let process = Arc::downgrade(process);
             Alarm::begin(&call.machine.host, move |at| goes_off(&machine, &process, id, at))
         });
         (before, alarm.clone())
@@ -73,7 +75,8 @@ fn set(call: &Call, id: i32, next: Option<Mono>, every: Duration) -> Outcome<(Du
 
 /// A timer has come to its time; when is the next?
 fn goes_off(machine: &Weak<Machine>, process: &Weak<Process>, id: i32, at: Mono) -> Option<Mono> {
-    let (machine, process) = (machine.upgrade()?, process.upgrade()?);
+    let machine = machine.upgrade()?;
+    let process = process.upgrade()?;
     let (signal, value, next) = {
         let mut timers = lock(&process.timers);
         // A process that has ended has none.
@@ -110,7 +113,8 @@ async fn setitimer(call: Call) -> Outcome {
         // Processor time does not run out by itself here.
         return Ok(0);
     }
-    let (every, first) = (timeval(&call, call.args[1])?, timeval(&call, call.args[1] + 16)?);
+    let every = timeval(&call, call.args[1])?;
+    let first = timeval(&call, call.args[1] + 16)?;
     let (left, every) = set(&call, ALARM, after(&call, first), every)?;
     call.fill(call.args[2], &micros(every, left))
 }
@@ -148,7 +152,8 @@ async fn create(call: Call) -> Outcome {
 }
 
 async fn settime(call: Call) -> Outcome {
-    let (every, first) = (timespec(&call, call.args[2])?, timespec(&call, call.args[2] + 16)?);
+    let every = timespec(&call, call.args[2])?;
+    let first = timespec(&call, call.args[2] + 16)?;
     let clock = lock(&call.process().timers).get(&call.int(0)).map(|timer| timer.clock);
     let next = first_time(&call, clock.ok_or(INVALID)?, first)?;
     let (left, was) = set(&call, call.int(0), next, every)?;

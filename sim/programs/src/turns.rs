@@ -157,7 +157,8 @@ impl Turns {
 
     /// Whether nobody can go on but those who wait so.
     pub fn only_spinning(&self) -> bool {
-        let (slots, spinning) = (lock(&self.slots), lock(&self.spinning));
+        let slots = lock(&self.slots);
+        let spinning = lock(&self.spinning);
         let mut ready =
             slots.iter().filter(|(_, slot)| matches!(slot.doing, Doing::Ready(_))).peekable();
         ready.peek().is_some() && ready.all(|(id, _)| spinning.contains(id))

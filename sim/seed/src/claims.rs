@@ -183,7 +183,8 @@ fn read_row(r: &mut Reader<'_>, registry: &Registry, at: &str, known: &[String])
         text.unwrap_or_default()
     };
     let [row, claim, value] = ["row", "claim", "value"].map(&mut text);
-    let (role, provenance) = (text("role"), text("provenance"));
+    let role = text("role");
+    let provenance = text("provenance");
     let role = word(r, at, "role", &role, &Role::ALL, Role::word);
     let provenance = word(r, at, "provenance", &provenance, &Provenance::ALL, Provenance::word);
     let named = r.one(at, "document");
@@ -192,7 +193,8 @@ fn read_row(r: &mut Reader<'_>, registry: &Registry, at: &str, known: &[String])
         r.problem(&format!("{at}.report"), "a claim needs `report`");
     }
     let (report, document) = registry.report(&named);
-    let (report, document) = (report.to_string(), document.to_string());
+    let report = report.to_string();
+    let document = document.to_string();
     let note = r.one(at, "note").unwrap_or_default();
     let sized = r.one(at, "sized");
     if sized.as_ref().is_some_and(|sized| !matches!(sized.as_str(), "true" | "false")) {
@@ -201,7 +203,9 @@ fn read_row(r: &mut Reader<'_>, registry: &Registry, at: &str, known: &[String])
     let sized = sized.as_deref() == Some("true");
     let simulated = read_simulated(r, registry, at, &value, known);
     let place = r.doc.get(&format!("{at}.row")).map(|item| item.place.clone());
-    let (role, provenance, simulated) = (role?, provenance?, simulated?);
+    let role = role?;
+    let provenance = provenance?;
+    let simulated = simulated?;
     let put_in = matches!(simulated, Simulated::Setting(_));
     if put_in != (role == Role::Input) {
         r.problem(&format!("{at}.role"), "`input` rows, and no others, name a `setting`");
@@ -255,7 +259,8 @@ fn read_simulated(
     value: &str,
     known: &[String],
 ) -> Option<Simulated> {
-    let (measure, setting) = (r.one(at, "measure"), r.one(at, "setting"));
+    let measure = r.one(at, "measure");
+    let setting = r.one(at, "setting");
     let order = r.many(at, "order");
     let given = [measure.is_some(), setting.is_some(), !order.is_empty()];
     if given.iter().filter(|given| **given).count() != 1 {
@@ -295,7 +300,8 @@ fn read_simulated(
             Some(Simulated::Order(of, printed))
         }
         (Printed::Order(figures), None) => {
-            let (have, want) = (figures.len(), of.len());
+            let have = figures.len();
+            let want = of.len();
             r.problem(&format!("{at}.value"), format!("{have} figures for {want} measures"));
             None
         }

@@ -39,7 +39,8 @@ impl Condition<'_> {
             return Ok(false);
         };
         let Some(value) = quantity(self.value, measure.unit) else {
-            let (value, unit) = (self.value, measure.unit.word());
+            let value = self.value;
+            let unit = measure.unit.word();
             return Err(format!(
                 "`{value}` is no value in {unit}; times and sizes carry their unit"
             ));

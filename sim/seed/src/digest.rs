@@ -61,7 +61,8 @@ impl Digest {
 
     /// Keeps the text of the entry that was added last.
     pub fn tell(&mut self, at: Time, host: &str, text: String) {
-        let (number, host) = (self.entries - 1, host.to_string());
+        let number = self.entries - 1;
+        let host = host.to_string();
         self.seen.push(Entry { number, at, host, text, state: self.state });
     }
 

@@ -99,7 +99,8 @@ mod tests {
     #[test]
     fn a_draw_in_one_millisecond_does_not_shift_the_next() {
         let draws = Draws::new(7);
-        let (mut few, mut many) = (Weather::default(), Weather::default());
+        let mut few = Weather::default();
+        let mut many = Weather::default();
         few.draw(&draws, "link", 1, 10);
         for _ in 0..5 {
             many.draw(&draws, "link", 1, 10);

@@ -176,7 +176,8 @@ impl Engine {
             }
             world.engine_listens();
         }
-        let (armed, planned) = (0..setup.fork_from, setup.lines.len());
+        let armed = 0..setup.fork_from;
+        let planned = setup.lines.len();
         Engine {
             shared,
             setup,
@@ -238,7 +239,8 @@ impl Engine {
 
     /// Notes how things stand.
     fn look(&mut self) {
-        let (world, history) = (self.shared.world(), self.shared.history());
+        let world = self.shared.world();
+        let history = self.shared.history();
         let said = history.said.as_ref();
         let sight = world.sight(self.phase, said.unwrap_or(&Default::default()));
         self.report.sight = Some(sight);
@@ -273,8 +275,9 @@ impl Engine {
             (machine.erred_at, machine.doomed_at, machine.met_harm) = (None, None, false);
             machine.boot += 1;
             machine.live = true;
-            let (boot, name, changes) =
-                (machine.boot, machine.name.clone(), machine.changes.clone());
+            let boot = machine.boot;
+            let name = machine.name.clone();
+            let changes = machine.changes.clone();
             world.lifecycle_changed = true;
             let me = if host < world.nodes { host as u64 + 1 } else { 0 };
             (boot, name, Members { me, ..world.members.clone() }, changes)
@@ -325,7 +328,8 @@ impl Engine {
     fn look_for_trouble(&mut self) {
         let shared = self.shared;
         let mut world = shared.world();
-        let (now, polls) = (world.now(), world.polls);
+        let now = world.now();
+        let polls = world.polls;
         let mut trouble = None;
         if let Some(text) = world.livelock.take() {
             trouble = Some((Class::Livelock, text));
@@ -402,7 +406,8 @@ impl World {
         if self.hosts[host].boot != boot || !self.hosts[host].live {
             return;
         }
-        let (asked, line) = (self.hosts[host].stopping, self.hosts[host].stopped_by);
+        let asked = self.hosts[host].stopping;
+        let line = self.hosts[host].stopped_by;
         let since = |at: Time| self.now() - at;
         let excused = self.hosts[host].erred_at.map(since).is_some_and(|ns| ns <= EXCUSE_NS);
         let refuses = self.hosts[host].may_refuse();

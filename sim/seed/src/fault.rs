@@ -71,7 +71,9 @@ pub struct Control<'a> {
 impl Control<'_> {
     /// What that line may do now: its draws are keyed by the scenario's line and by the step.
     pub(crate) fn new(world: &mut World, line: usize, key: u64, step: u64) -> Control<'_> {
-        let (replay, survivors, agains) = (None, Vec::new(), Vec::new());
+        let replay = None;
+        let survivors = Vec::new();
+        let agains = Vec::new();
         let rng = world.draws.stream("fire", key, step);
         let own = world.draws.stream("act", key, step);
         Control { world, line, rng, own, key, replay, survivors, agains, until: Time::MAX }

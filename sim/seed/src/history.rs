@@ -170,7 +170,8 @@ impl History {
     /// Takes in one fact.
     pub fn record(&mut self, world: &mut World, host: usize, event: &dyn Event) {
         let now = world.now();
-        let (boot, word) = (world.hosts[host].boot, event.word());
+        let boot = world.hosts[host].boot;
+        let word = event.word();
         let kept = world.digest.add(|buffer| {
             let mut facts = Facts::new(buffer);
             facts.num(now).num(host as u64).num(u64::from(boot)).word(word);

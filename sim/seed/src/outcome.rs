@@ -134,7 +134,8 @@ impl Outcome {
 
     /// The faults that fired as a plan that replays them.
     pub fn plan(&self) -> Plan {
-        let (scenario, seed) = (Some(self.scenario.clone()), Some(self.seed));
+        let scenario = Some(self.scenario.clone());
+        let seed = Some(self.seed);
         Plan { exact: self.fired.clone(), scenario, seed, ..Plan::default() }
     }
 

@@ -215,7 +215,8 @@ impl FaultSpec {
         if reader.problems.len() > before {
             return None;
         }
-        let (when, mut times) = (when?, times.ok()?);
+        let when = when?;
+        let mut times = times.ok()?;
         // A line that strikes each time has a bound only if one is given.
         let key = format!("{section}.times");
         let bound = reader.effective.iter_mut().rfind(|e| e.key == key && e.origin == "default");
@@ -255,7 +256,8 @@ impl FaultSpec {
                     after: within(&mut rng, *after),
                 },
             };
-            let (kind, on) = (self.kind.clone(), self.on.clone());
+            let kind = self.kind.clone();
+            let on = self.on.clone();
             let lasts = self.lasts.draw(&mut rng, swarm);
             let each = match &self.when {
                 WhenSpec::Event { nth: (EACH, _), after, .. } => {

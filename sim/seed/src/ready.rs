@@ -203,7 +203,8 @@ mod tests {
 
     #[test]
     fn wakes_come_to_one_turn_and_none_after_the_last() {
-        let (mut ready, task) = (Ready::new(), Runner::of(0));
+        let mut ready = Ready::new();
+        let task = Runner::of(0);
         ready.begin(0);
         ready.admit(task);
         ready.wake(task);

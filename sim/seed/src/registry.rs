@@ -60,8 +60,13 @@ impl<T> Word<T> {
         about: &'static str,
         make: impl Fn(&Params) -> Made<T> + Send + Sync + 'static,
     ) -> Word<T> {
-        let (fields, make) = (C::fields(), Box::new(make));
-        let (events, plants, dated, promises, fits) = (&[], &[], false, &[], None);
+        let fields = C::fields();
+        let make = Box::new(make);
+        let events = &[];
+        let plants = &[];
+        let dated = false;
+        let promises = &[];
+        let fits = None;
         let duration_jitter = None;
         Word { word, about, fields, events, plants, dated, promises, duration_jitter, make, fits }
     }

@@ -173,7 +173,8 @@ fn run_once(
     let watches = watches(scenario, registry, &options.mute)?;
     let setup = setup(scenario, registry, boot, (&plan, fork_from), options, audience)?;
     contain_panics();
-    let (scenario, options) = (scenario.clone(), options.clone());
+    let scenario = scenario.clone();
+    let options = options.clone();
     let thread = std::thread::Builder::new()
         .name(format!("seed {}", options.seed))
         .stack_size(8 << 20)
@@ -231,9 +232,11 @@ fn setup(
         let fault = make_fault(registry, &fired.kind, &fired.params)?;
         lines.push((PlanLine::Exact(fired.clone()), fault));
     }
-    let (mut loads, mut before) = (Vec::new(), BTreeSet::new());
+    let mut loads = Vec::new();
+    let mut before = BTreeSet::new();
     for workload in &scenario.workloads {
-        let (load, first) = (workload.start(), loads.len() as u64);
+        let load = workload.start();
+        let first = loads.len() as u64;
         for _ in 0..workload.clients() {
             before.extend(workload.comes_before().then_some(loads.len()));
             loads.push((load.clone(), first));

@@ -334,7 +334,8 @@ fn read_config(
     registry: &Registry,
     cluster: &Cluster,
 ) -> (Params, BTreeMap<String, Vec<String>>) {
-    let (mut config, mut choices) = (Params::new(), BTreeMap::new());
+    let mut config = Params::new();
+    let mut choices = BTreeMap::new();
     let Some(word) = registry.node(&cluster.node.0) else {
         let words = registry.nodes.iter().map(|w| w.word);
         r.problem("cluster.node", unknown("node", &cluster.node.0, words));

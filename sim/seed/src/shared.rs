@@ -53,7 +53,8 @@ impl Shared {
 
     /// Ends the run.
     pub(crate) fn take(self) -> (World, History) {
-        let (world, history) = (self.world().part.take(), self.history().part.take());
+        let world = self.world().part.take();
+        let history = self.history().part.take();
         RUN.set(0);
         (*world.expect("installed"), *history.expect("installed"))
     }

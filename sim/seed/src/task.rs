@@ -44,7 +44,8 @@ pub(crate) fn turn(shared: Shared, id: u64) -> bool {
         Gate::Panic => true,
     };
     let task = &mut world.tasks[id as usize];
-    let (host, mut body) = (task.host, task.body.take().expect("a task that lives has its future"));
+    let host = task.host;
+    let mut body = task.body.take().expect("a task that lives has its future");
     let boot = world.hosts[host].boot;
     world.current_waker = body.waker.data().addr();
     drop(world);

@@ -120,7 +120,8 @@ impl Client {
     /// A client on a real machine, of the only workload there is. No plan leaves anything out and no fault
     /// urges it; a load that waits for an [`event`](Client::event) of others cannot run there.
     pub fn real(host: Host, members: Members, number: u64) -> Client {
-        let (mask, shared) = (Arc::default(), Shared::empty());
+        let mask = Arc::default();
+        let shared = Shared::empty();
         Client { host, number, index: number, members, mask, shared, at: 0 }
     }
 

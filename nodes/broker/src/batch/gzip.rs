@@ -20,7 +20,8 @@ pub(super) fn pack(bytes: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn unpack(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
-    let (mut decoder, mut piece) = (MultiGzDecoder::new(bytes), [0; PIECE]);
+    let mut decoder = MultiGzDecoder::new(bytes);
+    let mut piece = [0; PIECE];
     loop {
         match decoder.read(&mut piece).map_err(|_| BatchError::Corrupt("a batch is no gzip"))? {
             0 => return Ok(()),

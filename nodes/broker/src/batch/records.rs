@@ -164,7 +164,8 @@ pub(crate) fn encode(records: &[Record], codec: Codec, producer: Option<(i64, i1
 
 /// The records of a batch, decompressed, for who reads them. They share its memory.
 pub(crate) fn decode(batch: &Batch, limits: &Limits) -> Result<Vec<Record>, BatchError> {
-    let (header, payload) = (batch.header(), batch.payload());
+    let header = batch.header();
+    let payload = batch.payload();
     let bytes = match header.codec()? {
         Codec::None => payload,
         codec => codec.unpack(&payload, limits.unpacked)?.into_owned().into(),

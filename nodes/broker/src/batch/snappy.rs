@@ -37,7 +37,8 @@ pub(super) fn unpack(
     at_once: usize,
     sink: Sink<'_>,
 ) -> Result<(), BatchError> {
-    let (mut out, most) = (Vec::new(), (cap, at_once));
+    let mut out = Vec::new();
+    let most = (cap, at_once);
     if !bytes.starts_with(MAGIC) {
         return block(bytes, most, &mut out, sink);
     }

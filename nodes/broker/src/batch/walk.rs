@@ -68,7 +68,9 @@ pub(super) fn walk(
     each: impl FnMut(&Found),
 ) -> Result<(), BatchError> {
     let mut walk = Walk::new(batch.header().count, each);
-    let (codec, most, at_once) = (batch.header().codec()?, limits.unpacked, limits.at_once);
+    let codec = batch.header().codec()?;
+    let most = limits.unpacked;
+    let at_once = limits.at_once;
     codec.pieces(&batch.payload(), most, at_once, &mut |piece| walk.take(piece))?;
     walk.end()
 }
@@ -83,7 +85,8 @@ pub(super) fn read(bytes: &[u8], count: i32, each: impl FnMut(&Found)) -> Result
 /// Time and offset of the first record that is not before that time, in ms since 1970. Where the records
 /// cannot be read or keep no such promise, the header has the word.
 pub(crate) fn first_since(batch: &Batch, limits: &Limits, ms: i64) -> (i64, i64) {
-    let (header, mut found) = (batch.header(), None);
+    let header = batch.header();
+    let mut found = None;
     let look = |record: &Found| {
         let time = header.base_timestamp.wrapping_add(record.time);
         if found.is_none() && time >= ms {
@@ -96,7 +99,8 @@ pub(crate) fn first_since(batch: &Batch, limits: &Limits, ms: i64) -> (i64, i64)
 
 /// Takes a number of at most four bytes; `None` if it is longer, or not all there.
 fn short(bytes: &[u8], at: &mut usize) -> Option<i64> {
-    let (mut raw, mut shift) = (0, 0);
+    let mut raw = 0;
+    let mut shift = 0;
     for byte in bytes.get(*at..)?.iter().take(4) {
         *at += 1;
         raw |= u32::from(byte & 0x7f) << shift;
@@ -110,8 +114,14 @@ fn short(bytes: &[u8], at: &mut usize) -> Option<i64> {
 
 impl<F: FnMut(&Found)> Walk<F> {
     fn new(count: i32, each: F) -> Walk<F> {
-        let (next, number, record) = (Next::Length, (0, 0), Found::default());
-        let (gaps, passed, left, skip, headers) = (false, 0, 0, 0, 0);
+        let next = Next::Length;
+        let number = (0, 0);
+        let record = Found::default();
+        let gaps = false;
+        let passed = 0;
+        let left = 0;
+        let skip = 0;
+        let headers = 0;
         Walk { count, gaps, record, passed, next, left, skip, number, headers, each }
     }
 
@@ -167,18 +177,21 @@ impl<F: FnMut(&Found)> Walk<F> {
     fn whole(&mut self, bytes: &[u8]) -> Option<usize> {
         let mut at = 0;
         let length = usize::try_from(short(bytes, &mut at)?).ok()?;
-        let (begin, end) = (self.passed, at + length);
+        let begin = self.passed;
+        let end = at + length;
         let bytes = bytes.get(..end)?;
         // Attributes: nobody has given them a meaning yet.
         at += 1;
-        let (time, offset) = (short(bytes, &mut at)?, short(bytes, &mut at)?);
+        let time = short(bytes, &mut at)?;
+        let offset = short(bytes, &mut at)?;
         let mut field = || {
             let length = short(bytes, &mut at)?;
             let from = at;
             at += usize::try_from(length.max(0)).ok()?;
             (length >= -1).then(|| (length >= 0).then(|| begin + from..begin + at))
         };
-        let (key, value) = (field()?, field()?);
+        let key = field()?;
+        let value = field()?;
         let is_usual = short(bytes, &mut at)? == 0 && at == end;
         let is_next =
             self.record.at < self.count && (self.gaps || offset == i64::from(self.record.at));

@@ -61,7 +61,8 @@ struct Bound {
 }
 
 fn bound(bytes: &[u8]) -> Result<Bound, BatchError> {
-    let (mut rest, mut bound) = (bytes, Bound::default());
+    let mut rest = bytes;
+    let mut bound = Bound::default();
     loop {
         let (window, named, checksum) = frame_header(&mut rest)?;
         let most = blocks(&mut rest)?;
@@ -85,14 +86,16 @@ fn frame_header(rest: &mut &[u8]) -> Result<(usize, Option<usize>, bool), BatchE
         return Err(BROKEN);
     }
     let [descriptor] = take::<1>(rest)?;
-    let (single, dictionary) = (descriptor & 0x20 != 0, descriptor & 0x03 != 0);
+    let single = descriptor & 0x20 != 0;
+    let dictionary = descriptor & 0x03 != 0;
     if dictionary || descriptor & 0x08 != 0 {
         return Err(BROKEN);
     }
     let mut window = None;
     if !single {
         let [byte] = take::<1>(rest)?;
-        let (log, eighths) = (10 + (byte >> 3), usize::from(byte & 7));
+        let log = 10 + (byte >> 3);
+        let eighths = usize::from(byte & 7);
         if log > WINDOW_LOG_MAX || log == WINDOW_LOG_MAX && eighths > 0 {
             return Err(BatchError::Corrupt("a zstd frame's window is over 128 MiB"));
         }

@@ -43,7 +43,8 @@ pub(super) fn assign(wishes: &[Wish], places: &BTreeSet<Place>, cooperative: boo
             claims[owner].push(place);
         }
     }
-    let (least, mut more) = (places.len() / wishes.len(), places.len() % wishes.len());
+    let least = places.len() / wishes.len();
+    let mut more = places.len() % wishes.len();
     let mut order: Vec<usize> = (0..wishes.len()).collect();
     order.sort_by_key(|at| (std::cmp::Reverse(claims[*at].len()), &wishes[*at].id));
     let mut kept = BTreeSet::new();

@@ -85,7 +85,8 @@ impl Cluster {
         assert!(!first.is_empty(), "a client needs somebody to ask");
         let turns = (turn % first.len() as u64) as usize;
         let state = Mutex::new(State { turns, ..State::default() });
-        let (host, thread) = (host.clone(), thread.clone());
+        let host = host.clone();
+        let thread = thread.clone();
         let shared = Arc::new(Shared { host, thread, first, state, stale: Notify::new() });
         let task = shared.thread.spawn("cluster", shared.clone().ask_on());
         Cluster(Arc::new(Asking { _task: Until(vec![task]), shared }))
@@ -230,7 +231,8 @@ impl Shared {
     async fn pause(&self, most: Duration) {
         let turns = self.state.lock().turns as u64;
         let mut rng = self.host.rng("client_pause", turns);
-        let (least, longest) = (PAUSE / 2, PAUSE * 3 / 2);
+        let least = PAUSE / 2;
+        let longest = PAUSE * 3 / 2;
         let ns = rng.between(least.as_nanos() as u64, longest.as_nanos() as u64);
         self.host.clock().sleep(Duration::from_nanos(ns).min(most)).await;
     }

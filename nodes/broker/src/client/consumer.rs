@@ -38,7 +38,8 @@ pub struct Patience {
 
 impl Default for Patience {
     fn default() -> Patience {
-        let (wait, request_timeout) = (Duration::from_millis(500), Duration::from_secs(30));
+        let wait = Duration::from_millis(500);
+        let request_timeout = Duration::from_secs(30);
         Patience { wait, min_bytes: 1, max_bytes: 1 << 20, request_timeout }
     }
 }
@@ -110,7 +111,9 @@ impl<S> Drop for Until<S> {
 impl Consumer {
     /// A consumer whose tasks run on that thread.
     pub fn new(host: &Host, thread: &Thread, cluster: &Cluster, patience: Patience) -> Consumer {
-        let (host, thread, cluster) = (host.clone(), thread.clone(), cluster.clone());
+        let host = host.clone();
+        let thread = thread.clone();
+        let cluster = cluster.clone();
         // A batch is never longer than an answer; one that compresses well may hold more.
         let limits = Limits::new(64 << 20, 64 << 20);
         Consumer { host, thread, cluster, patience, limits }
@@ -134,7 +137,8 @@ impl Consumer {
             };
             positions.insert(place, Position { leader: None, next });
         }
-        let (positions, links) = (Mutex::new(positions), Mutex::default());
+        let positions = Mutex::new(positions);
+        let links = Mutex::default();
         let following = Until(Arc::new(Following { consumer: self, positions, links, sink }));
         loop {
             following.0.lead();
@@ -153,7 +157,9 @@ impl Consumer {
         let clock = self.host.clock();
         let mut until = clock.now() + patience;
         self.cluster.want(&place.topic);
-        let (mut range, mut next, mut last) = (None, 0, 0);
+        let mut range = None;
+        let mut next = 0;
+        let mut last = 0;
         let mut channel: Option<(i32, Channel)> = None;
         loop {
             let Some((start, end)) = range else {
@@ -328,7 +334,8 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> Following<S> {
 
     /// Finds where to begin, or fetches once. `None` after an error, a late answer or a refusal.
     async fn round(&self, node: i32, channel: &Channel) -> Option<()> {
-        let (mut unknown, mut known) = (Vec::new(), Vec::new());
+        let mut unknown = Vec::new();
+        let mut known = Vec::new();
         for (place, position) in
             self.positions.lock().iter().filter(|(_, p)| p.leader == Some(node))
         {

@@ -185,7 +185,8 @@ impl Link {
 
     /// Sends the same request once more, a little later.
     fn again(&self, after: Duration, batches: &[(Place, Bytes)], patience: Duration) {
-        let (inner, batches) = (self.inner.clone(), batches.to_vec());
+        let inner = self.inner.clone();
+        let batches = batches.to_vec();
         let Some(channel) = self.channel.clone() else { return };
         let copy = async move {
             let clock = inner.host.clock();

@@ -200,7 +200,8 @@ impl Member {
     }
 
     async fn dial(&self, to: &Addr) -> Option<Channel> {
-        let (host, thread) = (&self.host, &self.thread);
+        let host = &self.host;
+        let thread = &self.thread;
         Channel::dial(host, thread, to, host.name(), DIAL).await.ok()
     }
 
@@ -210,7 +211,8 @@ impl Member {
             self.commit().await;
             self.places.clear();
         }
-        let (how, id) = (self.how.clone(), self.who.id.clone());
+        let how = self.how.clone();
+        let id = self.who.id.clone();
         let owned: Vec<Place> = self.places.keys().cloned().collect();
         self.host.emit(Event::Joins { group: how.group.clone() });
         let within = how.rebalance + how.patience.request_timeout;
@@ -228,7 +230,8 @@ impl Member {
             }
         };
         self.who = joined.identity;
-        let (group, generation) = (how.group.clone(), self.who.generation);
+        let group = how.group.clone();
+        let generation = self.who.generation;
         self.host.emit(Event::Joined { group, generation, member: self.name() });
         let parts = match joined.wishes {
             Some(wishes) => {
@@ -448,7 +451,8 @@ impl Member {
         if self.who.id.is_empty() {
             return;
         }
-        let (how, who) = (self.how.clone(), self.who.clone());
+        let how = self.how.clone();
+        let who = self.who.clone();
         let within = how.patience.request_timeout;
         let code =
             self.ask(within, |channel| async move { groups::heartbeat(channel, &how, &who).await });
@@ -463,14 +467,19 @@ impl Member {
         if done.is_empty() {
             return;
         }
-        let (how, who) = (self.how.clone(), self.who.clone());
-        let (group, generation) = (how.group.clone(), who.generation);
+        let how = self.how.clone();
+        let who = self.who.clone();
+        let group = how.group.clone();
+        let generation = who.generation;
         for (place, offset) in &done {
-            let (place, group, offset) = (place.clone(), group.clone(), *offset);
+            let place = place.clone();
+            let group = group.clone();
+            let offset = *offset;
             self.host.emit(Event::Commits { place, group, generation, offset });
         }
         let within = how.patience.request_timeout;
-        let (sent, asked) = (done.clone(), how);
+        let sent = done.clone();
+        let asked = how;
         let told =
             self.ask(
                 within,

@@ -168,8 +168,11 @@ impl Queues {
         if let Some(at) = self.lanes.iter().position(|l| l.place == *place) {
             return at;
         }
-        let (place, queue) = (place.clone(), VecDeque::new());
-        let (leader, name, flying) = (None, None, Vec::new());
+        let place = place.clone();
+        let queue = VecDeque::new();
+        let leader = None;
+        let name = None;
+        let flying = Vec::new();
         let lane = Lane { place, leader, handed: 0, queue, flying, name, sequence: 0, torn: false };
         self.lanes.push(lane);
         self.lanes.len() - 1
@@ -277,7 +280,8 @@ impl Queues {
     /// What goes to this broker now: one batch for each of its partitions, up to a request's length. A
     /// batch that `skips` names by its number is left out, and is over.
     pub(crate) fn take(&mut self, node: i32, now: Mono, skips: impl Fn(u64) -> bool) -> Taken {
-        let (mut taken, mut bytes) = (Taken::default(), 0);
+        let mut taken = Taken::default();
+        let mut bytes = 0;
         for lane in self.lanes.iter_mut().filter(|l| l.leader == Some(node)) {
             let left_out = |p: &Parcel| p.attempts == 0 && skips(p.number);
             while lane.due(now, self.hurried) && lane.queue.front().is_some_and(left_out) {

@@ -93,8 +93,10 @@ fn a_refusal_that_comes_from_a_gap_waits_for_what_was_before() {
     for _ in 0..3 {
         push(&mut queues, 0);
     }
-    let (first, second) = (take(&mut queues, 0).unwrap(), take(&mut queues, 0).unwrap());
-    let (sent, name) = (first.number, first.name);
+    let first = take(&mut queues, 0).unwrap();
+    let second = take(&mut queues, 0).unwrap();
+    let sent = first.number;
+    let name = first.name;
     assert!(queues.settle(first, Answer::Refused { code: 19 }, at(1)).is_none());
     assert!(queues.settle(second, Answer::Refused { code: 45 }, at(1)).is_none());
     assert!(take(&mut queues, 2).is_none(), "the first waits for its pause, the rest for it");
@@ -112,7 +114,8 @@ fn after_a_loss_the_next_epoch_begins_when_nothing_is_on_its_way() {
     for _ in 0..3 {
         push(&mut queues, 0);
     }
-    let (first, second) = (take(&mut queues, 0).unwrap(), take(&mut queues, 0).unwrap());
+    let first = take(&mut queues, 0).unwrap();
+    let second = take(&mut queues, 0).unwrap();
     let lost = outcome(queues.settle(first, Answer::Lost, at(1)));
     assert_eq!(lost, Some(Outcome::Failed { code: 0, unknown: true }));
     assert!(take(&mut queues, 1).is_none());

@@ -72,7 +72,8 @@ pub(crate) fn produce(
     timeout: Duration,
     batches: Vec<(Place, Bytes)>,
 ) -> impl Future<Output = io::Result<Offsets>> + Send + use<> {
-    let (channel, asked) = (channel.clone(), produced(acks, timeout, batches));
+    let channel = channel.clone();
+    let asked = produced(acks, timeout, batches);
     async move {
         let answer = channel.call(9, &asked).await?;
         drop(channel);

@@ -85,7 +85,8 @@ impl Cluster {
         ];
         settings.iter().for_each(|(key, value)| config.set(key, value).unwrap());
         let members = Members { me: id, all: self.all.clone() };
-        let (host, calls) = (machine.host(), Calls(self.known.clone()));
+        let host = machine.host();
+        let calls = Calls(self.known.clone());
         self.machines.insert(id, machine);
         let start =
             async move { super::start(&host, &config, &members, Box::new(calls)).await.unwrap() };

@@ -147,10 +147,17 @@ mod tests {
 
     /// One command of each kind, as released versions wrote it.
     fn commands() -> Vec<(Command, Vec<u8>)> {
-        let (election, epoch, isr) = (Election::Unclean, 1 << 40, vec![64, 2]);
-        let (keeps, empty, afresh) = (false, true, true);
-        let (topic, partition, broker_epoch) = (9, 5, epoch);
-        let (leader_epoch, partition_epoch) = (i32::MAX, 256);
+        let election = Election::Unclean;
+        let epoch = 1 << 40;
+        let isr = vec![64, 2];
+        let keeps = false;
+        let empty = true;
+        let afresh = true;
+        let topic = 9;
+        let partition = 5;
+        let broker_epoch = epoch;
+        let leader_epoch = i32::MAX;
+        let partition_epoch = 256;
         let fenced = [&[3, 0, 0, 0][..], &[0, 0, 0, 0, 0, 1, 0, 0, 1]].concat();
         let incarnation = 7 << 120 | 8;
         let ends = vec![(9, 5, 513), (u64::MAX, 0, 0)];
@@ -215,7 +222,9 @@ mod tests {
     }
 
     fn answers() -> [(Answer, &'static [u8]); 6] {
-        let (leader, leader_epoch, partition_epoch) = (2, 3, 4);
+        let leader = 2;
+        let leader_epoch = 3;
+        let partition_epoch = 4;
         [
             (Answer::Done { changed: true }, b"\x01\x01"),
             (Answer::Registered { epoch: 258 }, b"\x02\x02\x01\0\0\0\0\0\0"),

@@ -85,7 +85,8 @@ impl Control {
         &self,
         request: DescribeConfigsRequest,
     ) -> DescribeConfigsResponse {
-        let (synonyms, documented) = (request.include_synonyms, request.include_documentation);
+        let synonyms = request.include_synonyms;
+        let documented = request.include_documentation;
         let one = |of: DescribeConfigsResource| {
             let out = DescribeConfigsResult::default()
                 .with_resource_type(of.resource_type)
@@ -132,7 +133,8 @@ impl Control {
     fn topic_entries(&self, settings: &Settings) -> Vec<Entry> {
         let usual = crate::Own::default();
         let known = KNOWN.iter().map(|known| {
-            let (set, default) = ((known.usual)(&self.own), (known.usual)(&usual));
+            let set = (known.usual)(&self.own);
+            let default = (known.usual)(&usual);
             let mut from = Vec::new();
             from.extend(known.of(settings).map(|value| (OF_TOPIC, known.name, value.to_string())));
             from.extend((set != default).then(|| (OF_BROKER, known.of_broker, set.to_string())));
@@ -284,7 +286,8 @@ impl Control {
             };
             return Err(no(ResponseError::InvalidRequest, why));
         }
-        let (mut changes, mut named) = (Vec::new(), BTreeSet::new());
+        let mut changes = Vec::new();
+        let mut named = BTreeSet::new();
         for config in &of.configs {
             let name = &*config.name;
             if !named.insert(name) || named.len() > MAX_CHANGES {

@@ -56,7 +56,9 @@ impl Image {
             around.sort_by_key(|host| !self.lives(*host));
             around.truncate(replication);
             let isr: Vec<i32> = around.iter().copied().filter(|host| self.lives(*host)).collect();
-            let (leader, replicas, leader_epoch) = (isr[0], around, self.first_epoch);
+            let leader = isr[0];
+            let replicas = around;
+            let leader_epoch = self.first_epoch;
             let new = PartitionState::default();
             Arc::new(PartitionState { replicas, isr, leader, leader_epoch, ..new })
         };
@@ -73,7 +75,8 @@ impl Image {
     ) -> Result<Answer, Answer> {
         self.may_create(name, hosts, (partitions, replication)).map_err(refused)?;
         let partitions = self.spread(partitions, hosts, usize::from(replication));
-        let (id, first_epoch) = (index, self.first_epoch);
+        let id = index;
+        let first_epoch = self.first_epoch;
         self.add_topic(name.clone(), Topic { id, first_epoch, settings, partitions });
         Ok(Answer::Created { topic: index })
     }

@@ -141,7 +141,8 @@ mod tests {
 
     #[test]
     fn who_is_silent_for_a_session_is_found_and_a_new_controller_gives_another() {
-        let (mut sessions, mut image) = (Sessions::default(), cluster());
+        let mut sessions = Sessions::default();
+        let mut image = cluster();
         sessions.lead(true);
         assert_eq!(looks(&mut sessions, &image, 100, 108), []);
         assert_eq!(looks(&mut sessions, &image, 109, 109), [(109, 2), (109, 3)]);
@@ -156,7 +157,8 @@ mod tests {
 
     #[test]
     fn a_controller_that_was_held_counts_from_then() {
-        let (mut sessions, image) = (Sessions::default(), cluster());
+        let mut sessions = Sessions::default();
+        let image = cluster();
         sessions.lead(true);
         assert_eq!(looks(&mut sessions, &image, 100, 105), []);
         assert_eq!(looks(&mut sessions, &image, 120, 128), []);

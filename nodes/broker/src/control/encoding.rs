@@ -96,13 +96,15 @@ pub(crate) fn encode(image: &Image, groups: Option<Vec<u8>>) -> Bytes {
 
 /// About as many bytes as `encode` makes; it reads no partition.
 pub(crate) fn size(image: &Image) -> u64 {
-    let (brokers, topics) = (image.brokers.len() as u64, image.topics.len() as u64);
+    let brokers = image.brokers.len() as u64;
+    let topics = image.topics.len() as u64;
     25 + brokers * 37 + topics * 40 + u64::from(image.partitions()) * 50
 }
 
 /// The image and the groups in these bytes; `None` if they hold none, or one of another format.
 pub(crate) fn decode(bytes: &[u8]) -> Option<(Image, Ledger)> {
-    let (from, mut image) = (&mut &*bytes, Image::default());
+    let from = &mut &*bytes;
+    let mut image = Image::default();
     let format = u8::take(from).filter(|format| [PLAIN, WHOLE].contains(format))?;
     (image.applied, image.next_producer) = (u64::take(from)?, i64::take(from)?);
     if format == WHOLE {
@@ -138,7 +140,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<(Image, Ledger)> {
 }
 
 fn one_topic(from: &mut &[u8], format: u8) -> Option<(Arc<str>, Topic)> {
-    let (id, length) = (u64::take(from)?, u8::take(from)?);
+    let id = u64::take(from)?;
+    let length = u8::take(from)?;
     let name = std::str::from_utf8(from.split_off(..usize::from(length))?).ok()?;
     let (first_epoch, settings) = match format {
         PLAIN => Default::default(),
@@ -156,7 +159,8 @@ fn one_topic(from: &mut &[u8], format: u8) -> Option<(Arc<str>, Topic)> {
 fn one_partition(from: &mut &[u8], format: u8) -> Option<PartitionState> {
     let leader = u32::take(from)? as i32;
     let (leader_epoch, partition_epoch, unclean, watermark) = Coded::take(from)?;
-    let (replicas, isr) = (hosts(from, 1)?, hosts(from, 1)?);
+    let replicas = hosts(from, 1)?;
+    let isr = hosts(from, 1)?;
     let eligible = if format == PLAIN { Vec::new() } else { hosts(from, 0)? };
     let leads = leader == -1 || isr.contains(&leader);
     let known = isr.iter().chain(&eligible).all(|replica| replicas.contains(replica));

@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn time_counts_while_there_is_a_group_without_members() {
-        let (mut age, step) = (Age::default(), Duration::from_secs(10));
+        let mut age = Age::default();
+        let step = Duration::from_secs(10);
         let at = |s: u64| Mono(s * 1_000_000_000);
         let grows: Vec<Option<u64>> =
             [(5, true), (14, true), (15, true), (16, false), (90, true), (99, true), (101, true)]

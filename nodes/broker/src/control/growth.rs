@@ -26,7 +26,8 @@ impl Control {
         let Some(until) = self.until(request.timeout_ms) else {
             return self.serve_extend(request).await;
         };
-        let (topics, only_asks) = (request.topics.clone(), request.validate_only);
+        let topics = request.topics.clone();
+        let only_asks = request.validate_only;
         let forwarded = Ask::Extend(request.with_timeout_ms(0));
         let Some((Told::Extended(mut told), again)) = self.forward(forwarded, until).await else {
             let why = "no controller answered in time; there may be more partitions all the same";

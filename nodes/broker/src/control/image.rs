@@ -116,7 +116,8 @@ fn mix(numbers: impl IntoIterator<Item = u64>) -> u64 {
 
 impl Broker {
     fn hash(&self, id: i32) -> u64 {
-        let (high, low) = ((self.incarnation >> 64) as u64, self.incarnation as u64);
+        let high = (self.incarnation >> 64) as u64;
+        let low = self.incarnation as u64;
         mix([1, id as u64, self.epoch as u64, u64::from(self.fenced), high, low, self.since])
     }
 }
@@ -343,7 +344,8 @@ impl Image {
         let epoch = index as i64;
         self.set_broker(id, Broker { epoch, fenced: false, incarnation, since: index });
         self.sweep(|(image, _), state| {
-            let (led, mut new) = (state.leader == id, state.clone());
+            let led = state.leader == id;
+            let mut new = state.clone();
             if led && keeps {
                 return None;
             }

@@ -22,7 +22,8 @@ type Step = [u8; 10];
 fn command(image: &Image, step: &Step) -> Command {
     let [kind, broker, name, partition, election, number, old @ ..] = *step;
     let broker = i32::from(broker) % HOSTS + 1;
-    let (name, partition) = (NAMES[usize::from(name) % 3], u32::from(partition) % 4);
+    let name = NAMES[usize::from(name) % 3];
+    let partition = u32::from(partition) % 4;
     let topic = image.topics.get(name).map_or(0, |topic| topic.id);
     let election = if election % 5 > 0 { Election::Clean } else { Election::Unclean };
     let one_in = |chance: u8, number: u8| number.is_multiple_of(chance);
@@ -30,13 +31,16 @@ fn command(image: &Image, step: &Step) -> Command {
     let epoch = epoch_of(broker) - i64::from(one_in(10, old[0]));
     match kind % 29 {
         0..3 => {
-            let (incarnation, empty) = (u128::from(number % 6), one_in(5, old[0]));
+            let incarnation = u128::from(number % 6);
+            let empty = one_in(5, old[0]);
             Command::Register { broker, incarnation, election, keeps: false, empty }
         }
         3..7 => Command::Fence { broker, epoch, election },
         7..11 => Command::Unfence { broker, epoch, election },
         11..13 => {
-            let (hosts, replication, name) = (HOSTS as u8, number % 6, name.into());
+            let hosts = HOSTS as u8;
+            let replication = number % 6;
+            let name = name.into();
             Command::Create { hosts, partitions: u32::from(old[0] % 5), replication, name }
         }
         13..19 => {
@@ -62,7 +66,9 @@ fn command(image: &Image, step: &Step) -> Command {
         25 => {
             let mut settings = Settings::default();
             settings.change(&[(old[1] % 3, true, u64::from(old[2]))]);
-            let (hosts, replication, name) = (HOSTS as u8, number % 6, name.into());
+            let hosts = HOSTS as u8;
+            let replication = number % 6;
+            let name = name.into();
             let partitions = u32::from(old[0] % 5);
             Command::CreateWith { hosts, partitions, replication, settings, name }
         }
@@ -130,7 +136,8 @@ proptest! {
             if number == cut {
                 snapshot = Some(encoding::encode(&image, None));
             }
-            let (index, command) = (number as u64 + 1, command(&image, step));
+            let index = number as u64 + 1;
+            let command = command(&image, step);
             let before = image.clone();
             let (answer, _) = image.apply(index, &command);
             is_sound(&image);
@@ -227,8 +234,10 @@ fn state(image: &Image) -> (i32, i32, Vec<i32>, bool) {
 }
 
 fn alter(by: (i32, i64), leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> Command {
-    let ((broker, broker_epoch), isr) = (by, isr.to_vec());
-    let (topic, partition) = (4, 0);
+    let (broker, broker_epoch) = by;
+    let isr = isr.to_vec();
+    let topic = 4;
+    let partition = 0;
     Command::Alter { topic, partition, broker, broker_epoch, leader_epoch, partition_epoch, isr }
 }
 
@@ -255,7 +264,8 @@ fn a_topic_that_comes_back_is_another() {
         image.apply(9, &alter((2, 2), 1, 1, &[2])).0,
         refused(ResponseError::UnknownTopicId)
     );
-    let (plain, now) = (encoding::encode(&plain, None), encoding::encode(&image, None));
+    let plain = encoding::encode(&plain, None);
+    let now = encoding::encode(&image, None);
     assert_eq!((plain[0], now[0]), (1, 2), "what older versions read stays as it was");
 }
 
@@ -309,7 +319,8 @@ fn a_leader_that_boots_gets_a_new_epoch_or_a_successor() {
     image.apply(8, &Command::Fence { broker: 1, epoch: 5, election: Election::Clean });
     image.apply(9, &boot(2, 10, Election::Clean));
     assert_eq!(state(&image), (2, 2, vec![2], false), "there is no other");
-    let (incarnation, election) = (11, Election::Clean);
+    let incarnation = 11;
+    let election = Election::Clean;
     let keeps = Command::Register { broker: 2, incarnation, election, keeps: true, empty: false };
     image.apply(10, &keeps);
     assert_eq!(state(&image), (2, 2, vec![2], false), "planted: the epoch is the old one");

@@ -196,7 +196,8 @@ mod tests {
     fn a_picture_stays_as_it_is_and_watermarks_make_no_version() {
         let metadata = Metadata::new(None);
         a_topic(&metadata);
-        let (before, version) = (metadata.image(), metadata.version());
+        let before = metadata.image();
+        let version = metadata.version();
         metadata.apply(5, &Command::Watermarks { ends: vec![(4, 1, 7)] });
         assert_eq!(metadata.version(), version);
         assert_eq!(before.partition("t", 1).unwrap().watermark, 0);

@@ -118,7 +118,8 @@ pub(crate) async fn start(
     let me = i32::try_from(members.me).unwrap_or(-1);
     let hides_from = (!config.own.metadata_replication).then_some(me);
     let metadata = Metadata::new(hides_from);
-    let (book, plants) = (Book::default(), Plants::of(host));
+    let book = Book::default();
+    let plants = Plants::of(host);
     let applies = host.thread(config.raft.apply_thread.0);
     let machine = |_| -> Box<dyn raft_driver::StateMachine> {
         Box::new(Machine::new((metadata.clone(), book.clone()), applies.clone(), plants))
@@ -225,7 +226,8 @@ impl Control {
 
     /// The same, and whether it was asked before: that may have been carried out.
     async fn ask_again(&self, ask: Ask) -> (Told, bool) {
-        let (mut pause, mut again) = (PAUSES[0], false);
+        let mut pause = PAUSES[0];
+        let mut again = false;
         loop {
             if let Some(told) = self.ask_once(ask.clone()).await {
                 return (told, again);

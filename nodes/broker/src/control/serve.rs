@@ -90,7 +90,8 @@ impl Control {
         if !leads {
             return out.with_error_code(ResponseError::NotController.code());
         }
-        let (id, epoch) = (request.broker_id.0, request.broker_epoch);
+        let id = request.broker_id.0;
+        let epoch = request.broker_epoch;
         let known = self.metadata.with(|image| image.brokers.get(&id).cloned());
         let Some(broker) = known.filter(|broker| broker.epoch == epoch) else {
             return out.with_error_code(ResponseError::StaleBrokerEpoch.code());
@@ -196,7 +197,8 @@ impl Control {
 
     async fn serve_ids(&self, request: AllocateProducerIdsRequest) -> AllocateProducerIdsResponse {
         let out = AllocateProducerIdsResponse::default();
-        let (broker, epoch) = (request.broker_id.0, request.broker_epoch);
+        let broker = request.broker_id.0;
+        let epoch = request.broker_epoch;
         if !self.is_member(broker) || epoch < 0 {
             return out.with_error_code(ResponseError::InvalidRequest.code());
         }

@@ -273,8 +273,10 @@ mod tests {
 
     #[test]
     fn a_topic_s_own_value_goes_before_the_broker_s() {
-        let (own, mut settings) = (Own::default(), Settings::default());
-        let (name, usual) = ("max.message.bytes", own.message_max.0 as i64);
+        let own = Own::default();
+        let mut settings = Settings::default();
+        let name = "max.message.bytes";
+        let usual = own.message_max.0 as i64;
         assert_eq!(settings.in_force(name, &own), usual);
         settings.change(&[(1, true, 5000), (200, true, 7)]);
         assert_eq!(settings.in_force(name, &own), 5000);

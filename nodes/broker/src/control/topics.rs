@@ -93,7 +93,8 @@ impl Control {
             }
             Some(wanted) => {
                 // An answer says a topic once, however often it is asked for: it may be many times as long.
-                let (mut topics, mut said) = (Vec::new(), BTreeSet::new());
+                let mut topics = Vec::new();
+                let mut said = BTreeSet::new();
                 for topic in wanted.into_iter().filter(|t| said.insert(t.name.clone())) {
                     topics.push(self.one_topic(topic, creates, until).await);
                 }
@@ -283,7 +284,8 @@ impl Control {
             -1 => self.own.replication_factor.min(hosts) as u8,
             n => u8::try_from(n).unwrap_or(0),
         };
-        let (name, hosts): (Arc<str>, u8) = ((&**wanted.name).into(), hosts as u8);
+        let name: Arc<str> = (&**wanted.name).into();
+        let hosts: u8 = hosts as u8;
         let may = |image: &Image| image.may_create(&name, hosts, (partitions, replication));
         if let Err(error) = self.metadata.with(may) {
             return refused(error.code());
@@ -328,7 +330,8 @@ fn refuse_all(request: CreateTopicsRequest, error: ResponseError) -> CreateTopic
 
 /// Why a topic is not created, for people, where there are so many brokers.
 fn explain(code: i16, wanted: &CreatableTopic, brokers: u64) -> String {
-    let (name, copies) = (&**wanted.name, wanted.replication_factor);
+    let name = &**wanted.name;
+    let copies = wanted.replication_factor;
     match ResponseError::try_from_code(code) {
         Some(ResponseError::InvalidTopicException) => {
             format!(

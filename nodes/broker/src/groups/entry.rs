@@ -129,7 +129,8 @@ mod tests {
 
     /// One entry of each kind, as released versions wrote it.
     fn entries() -> Vec<(Entry, &'static [u8])> {
-        let (group, note) = (label("g"), label(""));
+        let group = label("g");
+        let note = label("");
         let seat = Seat {
             id: label("m"),
             instance: Some(label("i")),
@@ -146,7 +147,8 @@ mod tests {
             seats: List(vec![seat.clone()]),
         };
         let offset = Offset { topic: label("t"), partition: 2, offset: 258, epoch: 0, note };
-        let (offsets, by) = (List(vec![offset]), Some((label("m"), 3)));
+        let offsets = List(vec![offset]);
+        let by = Some((label("m"), 3));
         vec![
             (
                 Entry::Generation { group: group.clone(), roster },

@@ -329,7 +329,9 @@ impl Group {
         (who, generation): (&Who, i32),
         parts: Vec<(Label, Bytes)>,
     ) -> Effects {
-        let (present, phase, leads) = (self.generation, self.phase, self.leader == who.id);
+        let present = self.generation;
+        let phase = self.phase;
+        let leads = self.leader == who.id;
         let member = match self.member(who) {
             Ok(_) if generation != present => Err(Kafka::IllegalGeneration),
             found => found,
@@ -360,7 +362,8 @@ impl Group {
                     effects.tell(ticket, Told::Refused(Kafka::UnknownServerError));
                 } else if leads && phase == (Phase::Assigning { until }) {
                     self.phase = Phase::Storing { until };
-                    let (group, parts) = (self.name.clone(), List(parts));
+                    let group = self.name.clone();
+                    let parts = List(parts);
                     effects.log = Some(Entry::Parts { group, generation, parts });
                 }
             }
@@ -370,7 +373,8 @@ impl Group {
 
     /// A member says that it is there.
     pub(crate) fn heartbeat(&mut self, now: Mono, who: &Who, generation: i32) -> Result<(), Kafka> {
-        let (present, phase) = (self.generation, self.phase);
+        let present = self.generation;
+        let phase = self.phase;
         let member = self.member(who)?;
         if generation != present {
             return Err(Kafka::IllegalGeneration);

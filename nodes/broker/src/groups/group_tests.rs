@@ -42,7 +42,9 @@ impl Hall {
     fn new(rest_ms: u64) -> Hall {
         let customs = (Duration::from_millis(rest_ms), Plants::default());
         let group = Group::new(&"g".into(), None, at(0), customs);
-        let (ledger, told, pending) = (Ledger::default(), BTreeMap::new(), Vec::new());
+        let ledger = Ledger::default();
+        let told = BTreeMap::new();
+        let pending = Vec::new();
         Hall { group, ledger, now: 0, ticket: 0, told, pending, slow: false }
     }
 
@@ -268,7 +270,8 @@ fn a_member_with_a_name_comes_back_and_nothing_changes() {
 #[test]
 fn who_has_no_id_is_given_one_first_if_it_can_ask_again() {
     let mut hall = Hall::new(0);
-    let (kind, new) = ("consumer".into(), Label::from("m"));
+    let kind = "consumer".into();
+    let new = Label::from("m");
     let first = hall.group.join(at(0), 1, (&kind, seat("", &[("range", "")])), (new.clone(), true));
     assert_eq!(first.told, [(1, Told::Named(new.clone()))]);
     let then = hall.group.join(at(1), 2, (&kind, seat("m", &[("range", "")])), (new, true));

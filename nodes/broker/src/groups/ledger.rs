@@ -320,7 +320,8 @@ impl Ledger {
     pub(crate) fn take(from: &mut &[u8]) -> Option<Ledger> {
         let mut ledger = Ledger::default();
         for _ in 0..u32::take(from)? {
-            let (group, roster) = (Label::take(from)?, Roster::take(from)?);
+            let group = Label::take(from)?;
+            let roster = Roster::take(from)?;
             let (assigned, idle_ms) = Coded::take(from)?;
             let in_order = ledger.groups.last_key_value().is_none_or(|(last, _)| *last < group);
             if !in_order {

@@ -74,8 +74,11 @@ impl Drop for Listening<'_> {
 impl Groups {
     /// None yet. The first members of an empty group wait for others as long as `rest`.
     pub(crate) fn new(host: &Host, control: &Control, rest: Duration) -> Groups {
-        let (office, sooner) = (Mutex::new(Office::new(rest, control.plants())), Notify::new());
-        let (host, thread, control) = (host.clone(), host.thread("control"), control.clone());
+        let office = Mutex::new(Office::new(rest, control.plants()));
+        let sooner = Notify::new();
+        let thread = host.thread("control");
+        let host = host.clone();
+        let control = control.clone();
         Groups(Arc::new(Inner { host, thread, control, office, sooner }))
     }
 
@@ -289,7 +292,8 @@ impl Groups {
         Ok(self.look(group, |found, _| {
             let (kind, protocol, members) = found.described();
             let members = members.into_iter().map(|(seat, said)| (seat.clone(), said)).collect();
-            let (kind, protocol) = (kind.clone(), protocol.clone());
+            let kind = kind.clone();
+            let protocol = protocol.clone();
             Some(Described { state: found.state(), kind, protocol, members })
         }))
     }

@@ -195,7 +195,8 @@ impl Inner {
     pub(crate) fn fail(&self, error: &io::Error) {
         let mut state = self.state();
         state.failed = Some((error.kind(), error.to_string()));
-        let (waiters, cut) = (std::mem::take(&mut state.waiters), state.cut.take());
+        let waiters = std::mem::take(&mut state.waiters);
+        let cut = state.cut.take();
         drop(state);
         (self.told)(Progress::Failed(error.kind()));
         drop((waiters, cut));
@@ -249,7 +250,8 @@ impl Inner {
     async fn sync(&self, writer: &mut Writer, batches: u64) -> io::Result<()> {
         *self.unsynced.lock() = Unsynced::default();
         writer.sync().await?;
-        let (place, end) = (self.place.clone(), self.state().written);
+        let place = self.place.clone();
+        let end = self.state().written;
         self.host.emit(BrokerEvent::Synced { place, end, batches });
         Ok(())
     }
@@ -362,7 +364,8 @@ impl Inner {
     /// Notes what is in the file now, and before which of it marks stand; the answer is how many
     /// batches.
     fn written(&self, batches: &[Batch], marks: &[usize]) -> usize {
-        let (mut state, mut marks) = (self.state(), marks.iter().peekable());
+        let mut state = self.state();
+        let mut marks = marks.iter().peekable();
         let segment = state.segments.last_mut().expect("a segment is open");
         for (i, batch) in batches.iter().enumerate() {
             if marks.next_if_eq(&&i).is_some() {

@@ -125,7 +125,8 @@ impl Inner {
         mut cut: Segment,
         (end, anew): (i64, bool),
     ) -> io::Result<(Reading, Replay)> {
-        let (disk, place) = (&writer.disk, &writer.place);
+        let disk = &writer.disk;
+        let place = &writer.place;
         let to = cut.bytes;
         let mut replay = match anew {
             true => self.replay().await?,
@@ -150,7 +151,8 @@ impl Inner {
     }
 
     async fn drop_files(&self, writer: &Writer, later: &[Segment], cut: i64) -> io::Result<()> {
-        let (disk, place) = (&writer.disk, &writer.place);
+        let disk = &writer.disk;
+        let place = &writer.place;
         for segment in later.iter().rev() {
             remove(disk, &index_file(place, segment.base)).await?;
             remove(disk, &log_file(place, segment.base)).await?;
@@ -174,7 +176,8 @@ impl Inner {
         }
         file.sync(LOG).await?;
         let len = segment.bytes;
-        let (salt, stamps) = (segment.salt, *stamps);
+        let salt = segment.salt;
+        let stamps = *stamps;
         writer.open = Some(Open { file, salt, len, durable: len, vouched: 0, stamps });
         Ok(())
     }

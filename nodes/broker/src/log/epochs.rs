@@ -96,7 +96,9 @@ mod tests {
             steps in prop::collection::vec((0i32..3, 1i64..5), 0..12), cut in 0i64..40,
             epoch in 0i32..30,
         ) {
-            let (mut epochs, mut plain, mut now) = (Epochs::default(), Vec::new(), 0);
+            let mut epochs = Epochs::default();
+            let mut plain = Vec::new();
+            let mut now = 0;
             for (rise, count) in steps {
                 now += rise;
                 prop_assert!(epochs.note(now, plain.len() as i64));

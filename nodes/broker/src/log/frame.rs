@@ -121,7 +121,8 @@ impl Head {
 impl Mark {
     /// In bytes.
     pub(crate) fn encode(&self, salt: u32) -> [u8; FRAME] {
-        let (offset, sum) = (self.offset, self.stamps);
+        let offset = self.offset;
+        let sum = self.stamps;
         encode(salt, &Fields { offset, kind: MARK, sum, a: self.durable, b: self.at })
     }
 

@@ -176,7 +176,9 @@ impl Inner {
         let state = State::new(start, segments, replay.epochs, replay.producers);
         let mut state = state.claimed(claim);
         state.policy = Policy::of(own);
-        let (place, start, end) = (place.clone(), state.start, state.end);
+        let place = place.clone();
+        let start = state.start;
+        let end = state.end;
         host.emit(BrokerEvent::LogOpened { place, start, end, torn, read: replay.read });
         let inner = Inner {
             host: host.clone(),
@@ -302,8 +304,11 @@ impl Log {
         told: Told,
     ) -> io::Result<Log> {
         let (tx, rx) = oneshot::channel();
-        let (thread, host, place) = (host.thread("log"), host.clone(), place.clone());
-        let (own, hot) = (own.clone(), hot.clone());
+        let thread = host.thread("log");
+        let host = host.clone();
+        let place = place.clone();
+        let own = own.clone();
+        let hot = hot.clone();
         thread.spawn("log_open", async move {
             let _ = tx.send(Inner::open(&host, &place, &own, &hot, told).await);
         });
@@ -409,7 +414,8 @@ impl Log {
             return Err(inner.error(&state));
         }
         for batch in &batches {
-            let (end, epoch) = (state.end, state.epochs.last());
+            let end = state.end;
+            let epoch = state.epochs.last();
             if batch.first() != end || batch.header().leader_epoch < epoch {
                 let text = format!("{batch:?} does not follow {end} of epoch {epoch}");
                 return Err(io::Error::new(ErrorKind::InvalidInput, text));

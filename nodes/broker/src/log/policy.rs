@@ -79,7 +79,8 @@ mod tests {
     const NEVER: i64 = i64::MAX;
 
     fn policy(seconds: u64, bytes: u64) -> Policy {
-        let (age, bytes) = (format!("{seconds}s"), format!("{bytes}B"));
+        let age = format!("{seconds}s");
+        let bytes = format!("{bytes}B");
         Policy::of(&own(&[("retention", &age), ("retention_bytes", &bytes)]))
     }
 

@@ -187,8 +187,8 @@ impl Producers {
             for _ in 0..batches {
                 let sequence = i32::from_be_bytes(take(from)?);
                 let count = i32::from_be_bytes(take(from)?);
-                let (first, last) =
-                    (i64::from_be_bytes(take(from)?), i64::from_be_bytes(take(from)?));
+                let first = i64::from_be_bytes(take(from)?);
+                let last = i64::from_be_bytes(take(from)?);
                 self.put(id, epoch, Written { sequence, count, first, last });
             }
         }

@@ -24,7 +24,8 @@ fn offer(producers: &mut Producers, end: &mut i64, batch: &Batch) -> Result<Admi
 
 #[test]
 fn the_last_five_batches_are_known_and_no_others() {
-    let (mut producers, mut end) = (Producers::new(10, Plants::default()), 0);
+    let mut producers = Producers::new(10, Plants::default());
+    let mut end = 0;
     let mut offer = |batch: &Batch| offer(&mut producers, &mut end, batch);
     let nth = |i: i32| batch(1, 0, 2 * i, 2);
     assert_eq!(offer(&nth(3)), Err(OutOfOrderSequence), "nobody was forgotten");
@@ -45,7 +46,8 @@ fn the_last_five_batches_are_known_and_no_others() {
 
 #[test]
 fn who_may_have_been_forgotten_is_told_so() {
-    let (mut producers, mut end) = (Producers::new(2, Plants::default()), 0);
+    let mut producers = Producers::new(2, Plants::default());
+    let mut end = 0;
     for id in [1, 2, 3] {
         assert_eq!(offer(&mut producers, &mut end, &batch(id, 0, 0, 1)), Ok(New));
     }
@@ -55,7 +57,8 @@ fn who_may_have_been_forgotten_is_told_so() {
 
 #[test]
 fn numbers_go_round() {
-    let (mut producers, mut end) = (Producers::new(10, Plants::default()), 0);
+    let mut producers = Producers::new(10, Plants::default());
+    let mut end = 0;
     let last = batch(1, 0, i32::MAX - 1, 2).stamped(0, 0);
     producers.note(&last);
     end += 2;
@@ -68,14 +71,16 @@ fn numbers_go_round() {
 fn planted_producers_forget() {
     let nth = |i: i32| batch(1, 0, i, 1);
     let plants = Plants { window_of_one: true, ..Plants::default() };
-    let (mut producers, mut end) = (Producers::new(10, plants), 0);
+    let mut producers = Producers::new(10, plants);
+    let mut end = 0;
     for i in 0..3 {
         assert_eq!(offer(&mut producers, &mut end, &nth(i)), Ok(New));
     }
     assert_eq!(offer(&mut producers, &mut end, &nth(2)), Ok(Repeated(2, 2)));
     assert_eq!(offer(&mut producers, &mut end, &nth(1)), Ok(New), "a second time");
     let plants = Plants { producers_not_rebuilt: true, ..Plants::default() };
-    let (mut producers, mut end) = (Producers::new(10, plants), 0);
+    let mut producers = Producers::new(10, plants);
+    let mut end = 0;
     assert_eq!(offer(&mut producers, &mut end, &nth(5)), Ok(New));
 }
 
@@ -84,7 +89,8 @@ proptest! {
     fn each_number_is_written_once_and_in_order(
         offers in prop::collection::vec((1i64..4, 0i32..12, 1usize..3), 0..80),
     ) {
-        let (mut producers, mut end) = (Producers::new(2, Plants::default()), 0);
+        let mut producers = Producers::new(2, Plants::default());
+        let mut end = 0;
         let mut written: BTreeMap<i64, Vec<(i32, usize, i64)>> = BTreeMap::new();
         for (id, sequence, count) in offers {
             let before = end;

@@ -70,7 +70,8 @@ impl Inner {
     ) -> io::Result<Vec<Batch>> {
         let mut scan =
             Scan::new(file, spot.salt, spot.at, spot.bytes).by(max.saturating_add(BESIDE));
-        let (mut gathered, mut next) = (Gathered::new(before, max), spot.offset);
+        let mut gathered = Gathered::new(before, max);
+        let mut next = spot.offset;
         loop {
             // A batch for which there is no room is not read in vain.
             if scan.length_ahead().is_some_and(|length| !gathered.fits(length)) {

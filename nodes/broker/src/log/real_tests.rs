@@ -81,7 +81,8 @@ fn what_threads_append_at_once_is_there_after_a_restart() {
     assert!(all.into_iter().eq(0..2 * i64::from(EACH)));
     let (found, _) = with_log(&dir, |host, log| async move {
         let reading = async move {
-            let (mut from, mut found) = (0, [Vec::new(), Vec::new()]);
+            let mut from = 0;
+            let mut found = [Vec::new(), Vec::new()];
             while from < log.end() {
                 for batch in log.read(from, i64::MAX, 10_000).await.unwrap() {
                     let header = batch.header();

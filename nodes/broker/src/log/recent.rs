@@ -165,7 +165,8 @@ mod tests {
         drop(logs);
         assert_eq!(recent.state.lock().held, 0);
         assert!(recent.state.lock().holders.is_empty());
-        let (stuck, other) = (Log::open(&recent, 5000), Log::open(&recent, 0));
+        let stuck = Log::open(&recent, 5000);
+        let other = Log::open(&recent, 0);
         stuck.push(&recent, 5000);
         other.push(&recent, 100);
         assert_eq!((stuck.held(), other.held()), (5000, 0), "what is nowhere else stays");

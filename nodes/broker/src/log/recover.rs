@@ -92,7 +92,9 @@ impl Replay {
         (to, end): (u64, i64),
         interval: u64,
     ) -> io::Result<Reading> {
-        let (salt, mut durable, mut bad) = (segment.salt, segment.bytes, None);
+        let salt = segment.salt;
+        let mut durable = segment.bytes;
+        let mut bad = None;
         let mut scan = Scan::new(file, salt, segment.bytes, to);
         let mut stamps = 0;
         loop {
@@ -161,7 +163,8 @@ pub(crate) async fn open_segment(
 /// were to be dropped, and are.
 async fn bases(disk: &Disk, place: &Place, names: Vec<String>) -> io::Result<(Start, Vec<i64>)> {
     let folder = folder(place);
-    let (mut start, mut bases) = (Start::default(), Vec::new());
+    let mut start = Start::default();
+    let mut bases = Vec::new();
     for name in names {
         if name == start_file(place) {
             start = Start::read(disk, place).await?;
@@ -192,7 +195,8 @@ async fn by_index(
         opened => opened?,
     };
     let bytes = file.read_at(0, file.len().await?).await?.to_bytes();
-    let (mut epochs, mut producers) = (replay.epochs.clone(), replay.producers.clone());
+    let mut epochs = replay.epochs.clone();
+    let mut producers = replay.producers.clone();
     let found = Segment::decode(&bytes, &mut epochs, &mut producers)
         .filter(|s| (s.base, s.bytes, s.salt) == (head.base, len, head.salt));
     if found.is_some() {
@@ -257,7 +261,8 @@ pub(crate) async fn recover(
     let mut replay = start.replay(place, producers)?;
     let mut writer =
         Writer { disk: disk.clone(), place: place.clone(), salts, interval, open: None };
-    let (mut segments, mut torn) = (Vec::new(), 0);
+    let mut segments = Vec::new();
+    let mut torn = 0;
     let Some((last, closed)) = bases.split_last() else {
         let base = start.base;
         if moved {
@@ -295,7 +300,8 @@ pub(crate) async fn recover(
         file.truncate(at).await?;
     }
     // Where a mark knew of more than there is, all of it was read.
-    let (end, known) = (segment.bytes, durable.min(segment.bytes));
+    let end = segment.bytes;
+    let known = durable.min(segment.bytes);
     make_durable(&file, place, &segment, known).await?;
     disk.sync_dir().await?;
     let vouched = if known + FRAME as u64 == end { end } else { known };

@@ -55,7 +55,8 @@ proptest! {
 
 /// The machine with one byte of that file changed, and the file's bytes.
 fn bent(machine: &TestMachine, name: &str, at: usize, bits: u8) -> (TestMachine, Vec<u8>) {
-    let (bent, mut bytes) = (machine.after(false), machine.files()[name].clone());
+    let bent = machine.after(false);
+    let mut bytes = machine.files()[name].clone();
     bytes[at] ^= bits;
     bent.put(name, &bytes);
     (bent, bytes)
@@ -101,7 +102,8 @@ fn what_another_version_wrote_is_refused_by_name_and_left_as_it_is() {
     // A mark stands before each commit; of the last one no other knows.
     let last = file.len() - 48 - all[6..].iter().map(|b| b.len() as usize).sum::<usize>();
     for (at, salt) in [(0, 0), (last, salt)] {
-        let (later, mut bytes) = (machine.after(false), file.clone());
+        let later = machine.after(false);
+        let mut bytes = file.clone();
         let frame = &mut bytes[at..at + 48];
         frame[17] = 9;
         let crc = crc32c::crc32c_append(crc32c::crc32c_append(salt, &frame[..12]), &frame[16..]);

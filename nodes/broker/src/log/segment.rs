@@ -66,13 +66,16 @@ pub(crate) fn place_sum(place: &Place) -> u32 {
 impl Segment {
     /// One that holds its head alone.
     pub(crate) fn new(base: i64, salt: u32) -> Segment {
-        let (bytes, latest) = (super::frame::FRAME as u64, i64::MIN);
+        let bytes = super::frame::FRAME as u64;
+        let latest = i64::MIN;
         Segment { base, end: base, bytes, latest, salt, entries: Vec::new() }
     }
 
     /// A mark was written at the end.
     pub(crate) fn mark(&mut self, interval: u64) {
-        let (offset, at, latest) = (self.end, self.bytes, self.latest);
+        let offset = self.end;
+        let at = self.bytes;
+        let latest = self.latest;
         self.bytes += super::frame::FRAME as u64;
         if self.entries.last().is_none_or(|entry| at - entry.at >= interval) {
             self.entries.push(Entry { offset, at, latest });
@@ -151,12 +154,15 @@ impl Segment {
         }
         let salt = u32::from_be_bytes(take(&mut from)?);
         let mut number = || Some(u64::from_be_bytes(take(&mut from)?));
-        let (base, end) = (number()? as i64, number()? as i64);
-        let (bytes, latest) = (number()?, number()? as i64);
+        let base = number()? as i64;
+        let end = number()? as i64;
+        let bytes = number()?;
+        let latest = number()? as i64;
         let mut segment = Segment { base, end, bytes, latest, salt, entries: Vec::new() };
         for _ in 0..u32::from_be_bytes(take(&mut from)?) {
             let mut number = || Some(u64::from_be_bytes(take(&mut from)?));
-            let (offset, at) = (number()? as i64, number()?);
+            let offset = number()? as i64;
+            let at = number()?;
             segment.entries.push(Entry { offset, at, latest: number()? as i64 });
         }
         let mut known = epochs.clone();

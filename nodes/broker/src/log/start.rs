@@ -58,7 +58,8 @@ fn damaged(place: &Place) -> io::Error {
 impl Start {
     /// What is known where the reading of segments has come to `base`.
     fn after(replay: &Replay, first: i64, base: i64) -> Start {
-        let (epoch, blank) = (replay.epochs.latest(), replay.producers.blank);
+        let epoch = replay.epochs.latest();
+        let blank = replay.producers.blank;
         Start { first, base, epoch, blank, producers: replay.producers.encode() }
     }
 
@@ -136,7 +137,8 @@ impl Start {
 
     /// Makes that the beginning, durably.
     pub(super) async fn write(&self, disk: &Disk, place: &Place) -> io::Result<()> {
-        let (name, begun) = (start_file(place), begun_start_file(place));
+        let name = start_file(place);
+        let begun = begun_start_file(place);
         let file = disk.open(&begun, OpenMode::Fresh).await?;
         file.append(LOG, Bytes::from(self.encode()).into()).await?;
         file.sync(LOG).await?;
@@ -173,7 +175,8 @@ impl Inner {
             let gone: Vec<i64> = state.segments[..holds].iter().map(|s| s.base).collect();
             (first, state.segments.get(holds).map_or(state.base, |s| s.base), gone)
         };
-        let (disk, place) = (self.host.disk(), &self.place);
+        let disk = self.host.disk();
+        let place = &self.place;
         let mut replay = self.replay().await?;
         for base in &gone {
             closed_segment(&disk, &self.thread, place, (*base, self.interval), &mut replay).await?;

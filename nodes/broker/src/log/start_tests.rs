@@ -86,7 +86,8 @@ impl Plain {
 
     /// What it should be after that.
     fn after(&self, step: &Step, log: &Log) -> Plain {
-        let (mut after, end) = (self.clone(), self.end());
+        let mut after = self.clone();
+        let end = self.end();
         match step {
             Step::Append(count, bytes, rise, producer) => {
                 let (epoch, batch) = self.next((*count, *bytes, *rise, *producer));
@@ -118,7 +119,8 @@ fn check(bench: &Bench, plain: &Plain) {
     assert!((plain.base..=plain.start).contains(&log.base()));
     let left: Vec<_> = plain.batches.iter().filter(|b| b.last() >= log.base()).cloned().collect();
     for max in [1, 1000, u64::MAX] {
-        let (mut found, mut from) = (Vec::new(), log.base());
+        let mut found = Vec::new();
+        let mut from = log.base();
         while from < log.end() {
             found.extend(bench.read(from, max).expect("whole"));
             from = found.last().map_or(from, |batch: &Batch| batch.last() + 1);
@@ -178,7 +180,8 @@ fn does(bench: &mut Bench, before: &Plain, after: &Plain, step: &Step) -> Option
 
 /// What a start found, which is what there was or what was to be.
 fn found(bench: &Bench, (before, after): (&Plain, &Plain), durable: i64, done: bool) -> Plain {
-    let (start, end) = (bench.log.start(), bench.log.end());
+    let start = bench.log.start();
+    let end = bench.log.end();
     if after.base != before.base {
         let state = bench.log.inner.state();
         if (state.base, end, &state.producers) == (after.base, after.base, &after.producers()) {

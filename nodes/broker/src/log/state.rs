@@ -161,7 +161,8 @@ impl State {
     /// Takes the batches that go into the next commit: so many, of so many bytes, but at least one.
     pub(crate) fn take(&mut self, most: u64, most_bytes: u64) -> Vec<Batch> {
         let first = self.recent.len() - self.waiting;
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let mut taken = Vec::new();
+        let mut bytes = 0;
         for batch in self.recent.range(first..) {
             if !taken.is_empty() && (taken.len() as u64 >= most || bytes + batch.len() > most_bytes)
             {

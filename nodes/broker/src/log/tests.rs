@@ -121,7 +121,8 @@ impl Bench {
 
     /// Everything there is, by reads of one batch or more.
     pub(super) fn all(&self, max: u64) -> io::Result<Vec<Batch>> {
-        let (mut out, mut from) = (Vec::new(), 0);
+        let mut out = Vec::new();
+        let mut from = 0;
         while from < self.log.end() {
             let got = self.read(from, max)?;
             from = got.last().expect("there is more").last() + 1;
@@ -267,7 +268,8 @@ fn check(bench: &Bench, plain: &Plain, reopened: bool) {
 }
 
 fn play(steps: &[Step]) {
-    let (own, mut plain) = (small(), Plain::default());
+    let own = small();
+    let mut plain = Plain::default();
     let (mut machine, mut bench) = fresh(&own);
     for step in steps {
         match step {
@@ -280,7 +282,8 @@ fn play(steps: &[Step]) {
                 plain.batches.push(batch.stamped(appended.first, epoch));
             }
             Step::Copy(rise, bytes, producer) => {
-                let (epoch, end) = (plain.epoch() + rise, plain.end());
+                let epoch = plain.epoch() + rise;
+                let end = plain.end();
                 let both = [0, 1].map(|i| {
                     let producer = plain.producer(*producer, 2);
                     batch(2, *bytes, producer).stamped(end + 2 * i, epoch)
@@ -353,7 +356,8 @@ fn what_is_told_survives_a_stop_after_every_operation() {
                 break;
             }
         }
-        let (told, durable) = (bench.told(), bench.log.durable());
+        let told = bench.told();
+        let durable = bench.log.durable();
         assert_eq!(told, durable);
         for loss in [None, Some(ALL), Some(Loss { names: 1, bytes: 77, garbage: true })] {
             let again = Bench::open(&machine.after_loss(loss), &own).unwrap();

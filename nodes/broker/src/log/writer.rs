@@ -59,8 +59,11 @@ impl Writer {
     pub(crate) async fn append(&mut self, batches: &[Batch]) -> io::Result<Vec<usize>> {
         let interval = self.interval;
         let open = self.open.as_mut().expect("a segment is begun before it is written");
-        let (mut rope, mut marks) = (Chunks::new(), Vec::new());
-        let (mut len, mut marked, mut stamps) = (open.len, None, open.stamps);
+        let mut rope = Chunks::new();
+        let mut marks = Vec::new();
+        let mut len = open.len;
+        let mut marked = None;
+        let mut stamps = open.stamps;
         for (i, batch) in batches.iter().enumerate() {
             if marked.is_none_or(|at| len - at >= interval) {
                 let offset = batch.first();

@@ -34,7 +34,8 @@ const MAX_NOTE: usize = 4096;
 /// OffsetCommit.
 pub(super) async fn commit(broker: &Broker, asked: OffsetCommitRequest) -> OffsetCommitResponse {
     let image = broker.control.metadata().whole();
-    let (mut offsets, mut topics) = (Vec::new(), Vec::with_capacity(asked.topics.len()));
+    let mut offsets = Vec::new();
+    let mut topics = Vec::with_capacity(asked.topics.len());
     for topic in &asked.topics {
         let told = topic.partitions.iter().map(|part| {
             let number = u32::try_from(part.partition_index).unwrap_or(u32::MAX);

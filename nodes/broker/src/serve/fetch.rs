@@ -116,7 +116,8 @@ impl Fetch<'_> {
     }
 
     fn find(&self, replica: &Replica, of: &FetchPartition) -> Found {
-        let (epoch, last) = (of.current_leader_epoch, of.last_fetched_epoch);
+        let epoch = of.current_leader_epoch;
+        let last = of.last_fetched_epoch;
         replica.find(self.by, epoch, of.fetch_offset, last)
     }
 
@@ -126,8 +127,8 @@ impl Fetch<'_> {
         self.wanted().all(|Wanted { replica, of }| {
             let Ok(replica) = replica else { return true };
             let agrees = matches!(self.find(replica, of), Found::Records { .. });
-            let (epoch, ends) =
-                (of.current_leader_epoch, (of.log_start_offset.max(0), of.fetch_offset));
+            let epoch = of.current_leader_epoch;
+            let ends = (of.log_start_offset.max(0), of.fetch_offset);
             let heard = || replica.fetched(follower, epoch, ends);
             // Another error would be found again below.
             !agrees || heard() != Err(Kafka::StaleBrokerEpoch)
@@ -136,7 +137,8 @@ impl Fetch<'_> {
 
     /// Whether something is to be said at once, and whether there is anything to be read.
     fn look(&self) -> (bool, bool) {
-        let (mut urgent, mut any) = (false, false);
+        let mut urgent = false;
+        let mut any = false;
         for Wanted { replica, of } in self.wanted() {
             let found = replica.as_ref().map(|replica| self.find(replica, of));
             match found {
@@ -179,7 +181,9 @@ impl Fetch<'_> {
 
     /// What there is, as far as it fits; and whether more was there. To wait would not bring that.
     async fn read(&self) -> (Fetched, bool) {
-        let (mut left, mut first, mut more) = (self.most, true, false);
+        let mut left = self.most;
+        let mut first = true;
+        let mut more = false;
         let mut topics = Vec::with_capacity(self.topics.len());
         for (name, wanted) in &self.topics {
             let mut partitions = Vec::with_capacity(wanted.len());
@@ -204,7 +208,8 @@ impl Fetch<'_> {
 
     async fn read_one(&self, wanted: &Wanted, left: u64, first: bool) -> (FetchedPartition, bool) {
         let Wanted { replica, of } = wanted;
-        let (watermark, start) = (-1, -1);
+        let watermark = -1;
+        let start = -1;
         let none = FetchedPartition::default();
         let mut out = FetchedPartition { partition: of.partition, watermark, start, ..none };
         let found = replica.as_ref().map(|replica| (replica, self.find(replica, of)));

@@ -109,7 +109,8 @@ pub(super) async fn join(
     } else if size > MAX_SAID {
         Told::Refused(Kafka::GroupMaxSizeReached)
     } else {
-        let (group, kind) = (label(&asked.group_id), label(&asked.protocol_type));
+        let group = label(&asked.group_id);
+        let kind = label(&asked.protocol_type);
         broker.groups.join(&group, &kind, seat, version >= ASKS_FIRST_SINCE).await
     };
     let none = JoinGroupResponse::default()

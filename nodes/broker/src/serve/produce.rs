@@ -102,7 +102,8 @@ pub(super) async fn enter(
     let data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let whole: usize = data.map(|data| data.records.as_ref().map_or(0, |r| r.len())).sum();
     let opens = broker.host.now() + OPENING;
-    let (mut number, mut failed) = (0, false);
+    let mut number = 0;
+    let mut failed = false;
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data {
         let mut told = Vec::with_capacity(topic.partition_data.len());

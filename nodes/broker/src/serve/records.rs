@@ -35,7 +35,8 @@ pub(super) async fn delete(
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in topic.partitions {
-            let (index, opens) = (asked.partition_index, now + OPENING);
+            let index = asked.partition_index;
+            let opens = now + OPENING;
             let begun = match find_leader(broker, &topic.name, index, opens).await {
                 Ok(replica) => begin(replica, asked.offset).await,
                 Err(code) => Err(code),

@@ -335,12 +335,14 @@ impl FetchedPartition {
         body.tags(|body, tag| {
             match tag {
                 0 => {
-                    let (epoch, end) = (body.i32()?, body.i64()?);
+                    let epoch = body.i32()?;
+                    let end = body.i64()?;
                     // So says who has nothing to say.
                     out.diverging = (end >= 0).then_some((epoch, end));
                 }
                 1 => {
-                    let (leader, epoch) = (body.i32()?, body.i32()?);
+                    let leader = body.i32()?;
+                    let epoch = body.i32()?;
                     out.leader = (leader >= 0).then_some((leader, epoch));
                 }
                 _ => return Ok(false),

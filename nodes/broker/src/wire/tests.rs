@@ -215,7 +215,8 @@ fn versions_that_are_only_advertised_are_refused_in_their_own_words() {
         let body = [&b"\0\x01\0\0\x05\xdc"[..], topic, records].concat();
         let time = if version >= 2 { &unknown[..] } else { &[] };
         let throttle: &[u8] = if version >= 1 { &[0; 4] } else { &[] };
-        let (first, second) = (&[0, 0, 0, 0][..], &[0, 0, 0, 7][..]);
+        let first = &[0, 0, 0, 0][..];
+        let second = &[0, 0, 0, 7][..];
         let told = [
             &41i32.to_be_bytes()[..],
             topic,
@@ -239,8 +240,8 @@ fn versions_that_are_only_advertised_are_refused_in_their_own_words() {
     }
     for version in 0..=3i16 {
         let most: &[u8] = if version >= 3 { &[1; 4] } else { &[] };
-        let (first, second) =
-            ([[0; 4], [9; 4], [9; 4], [9; 4]].concat(), b"\0\0\0\x07abcdabcdabcd");
+        let first = [[0; 4], [9; 4], [9; 4], [9; 4]].concat();
+        let second = b"\0\0\0\x07abcdabcdabcd";
         let body = [&[0; 12][..], most, topic, &first, second].concat();
         let throttle: &[u8] = if version >= 1 { &[0; 4] } else { &[] };
         let rest = [&code[..], &unknown, &[0; 4]].concat();

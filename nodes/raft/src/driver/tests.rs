@@ -162,7 +162,8 @@ fn who_reads_while_a_hung_disk_is_given_up_does_not_wait_for_it() {
     for successor in [false, true] {
         let mut node = Node::new(&[("pre_vote", "off")]);
         node.leads();
-        let (context, data) = (crate::chain::seal(b"", crc32fast::hash(b"")), Bytes::new());
+        let context = crate::chain::seal(b"", crc32fast::hash(b""));
+        let data = Bytes::new();
         let reply = Answer::new(|_| {});
         node.gets(vec![Input::Propose { group: 1, context, data, reply }]);
         node.peers_write();
@@ -174,7 +175,8 @@ fn who_reads_while_a_hung_disk_is_given_up_does_not_wait_for_it() {
         assert!(node.driver.groups[0].has_readers() && outcome.try_recv().is_err());
         if successor {
             let log = &node.driver.groups[0].raw.raft.raft_log;
-            let (index, log_term) = (log.last_index(), log.last_term());
+            let index = log.last_index();
+            let log_term = log.last_term();
             let context = Bytes::from_static(CAMPAIGN_TRANSFER);
             let asks = Message { term: 9, index, log_term, context, ..Message::default() };
             node.hears(MessageType::MsgRequestVote, 2, asks);

@@ -72,7 +72,8 @@ impl Group {
     pub(crate) fn leads_alone(&mut self, host: &Host) {
         let Some(term) = self.stands else { return };
         let raft = &self.raw.raft;
-        let (id, log) = (raft.id, &raft.raft_log);
+        let id = raft.id;
+        let log = &raft.raft_log;
         if self.durable_term < term || log.persisted != log.last_index() {
             return;
         }

@@ -79,7 +79,8 @@ impl Group {
         let held = std::mem::take(&mut self.asking).held;
         if self.own_vote < term {
             self.own_vote = term;
-            let (group, to) = (self.id, self.raw.raft.id);
+            let group = self.id;
+            let to = self.raw.raft.id;
             host.emit(RaftEvent::VoteGranted { group, term, to });
         }
         for message in held {

@@ -22,12 +22,14 @@ impl Group {
     pub(super) fn disowns(&self, message: &mut Message) -> Option<Message> {
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         let raft = &self.raw.raft;
-        let (current, last) = (message.term >= raft.term, raft.raft_log.last_index());
+        let current = message.term >= raft.term;
+        let last = raft.raft_log.last_index();
         let lacks = message.commit > last && (last == 0 || !self.config.ack_waits_flush);
         if !is_heartbeat || !current || !lacks {
             return None;
         }
-        let (index, reject_hint) = (message.commit, last);
+        let index = message.commit;
+        let reject_hint = last;
         let mut answer = Message { reject: true, index, reject_hint, ..Message::default() };
         answer.set_msg_type(MessageType::MsgAppendResponse);
         (answer.to, answer.term) = (message.from, message.term);

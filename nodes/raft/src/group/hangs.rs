@@ -60,7 +60,8 @@ impl Group {
     /// Gives leadership up if the disk hangs and others can go on without it. True if that made work.
     pub(crate) fn watch_disk(&mut self, host: &Host, now: Mono) -> bool {
         let log = &self.raw.raft.raft_log;
-        let (persisted, committed) = (log.persisted, log.committed);
+        let persisted = log.persisted;
+        let committed = log.committed;
         if !self.is_leader() || committed <= persisted {
             self.hangs.lacks = None;
             return false;

@@ -63,7 +63,8 @@ impl Group {
         if self.late.after.is_zero() || !self.is_leader() {
             return;
         }
-        let (me, late) = (self.raw.raft.id, &mut self.late);
+        let me = self.raw.raft.id;
+        let late = &mut self.late;
         let mut again = Vec::new();
         for (id, peer) in self.raw.raft.prs().iter().filter(|(id, _)| **id != me) {
             let waits = peer.state == ProgressState::Replicate && peer.next_idx > peer.matched + 1;

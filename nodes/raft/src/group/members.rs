@@ -170,7 +170,8 @@ impl Group {
         else {
             return;
         };
-        let (goal, until) = (*goal, *until);
+        let goal = *goal;
+        let until = *until;
         let matched = |id: &u64| raft.prs().get(*id).map_or(0, |p| p.matched);
         if target.voters.iter().all(|id| matched(id) >= goal) {
             let target = target.clone();
@@ -209,7 +210,8 @@ impl Group {
 
     /// The other voter that has most of the log, by this leader's knowledge; of equals the first.
     pub(super) fn best_voter(&self) -> Option<u64> {
-        let (me, prs) = (self.raw.raft.id, self.raw.raft.prs());
+        let me = self.raw.raft.id;
+        let prs = self.raw.raft.prs();
         let others = self.membership.voters.iter().copied().filter(|id| *id != me);
         let active = others.filter(|id| prs.get(*id).is_some_and(|p| p.recent_active));
         active.rev().max_by_key(|id| prs.get(*id).map_or(0, |p| p.matched))
@@ -235,7 +237,9 @@ impl Group {
     /// States changes that enter the log here. Planted: goes by them at once.
     pub(crate) fn appended_changes(&mut self, host: &Host, changes: &[Entry]) {
         for entry in changes {
-            let (group, index, term) = (self.id, entry.index, entry.term);
+            let group = self.id;
+            let index = entry.index;
+            let term = entry.term;
             host.emit(RaftEvent::ConfigAppended { group, index, term });
             if self.plants.config_applied_when_appended {
                 self.switch(host, entry);
@@ -287,7 +291,8 @@ impl Group {
 
     /// Goes by this configuration from now on.
     pub(crate) fn follow(&mut self, host: &Host, membership: Membership) {
-        let (group, index) = (self.id, membership.index);
+        let group = self.id;
+        let index = membership.index;
         let [voters, outgoing, learners] =
             [&membership.voters, &membership.outgoing, &membership.learners].map(|ids| bits(ids));
         host.emit(RaftEvent::ConfigChanged { group, index, voters, outgoing, learners });
@@ -309,7 +314,8 @@ impl Group {
 
     /// Leads no more, for it is no voter. Another is told to campaign.
     fn leaves(&mut self, host: &Host) {
-        let (id, term) = (self.raw.raft.id, self.raw.raft.term);
+        let id = self.raw.raft.id;
+        let term = self.raw.raft.term;
         if let Some(to) = self.best_voter() {
             host.emit(RaftEvent::TransferStarted { group: self.id, term, to });
             let mut order = Message { from: id, to, term, ..Message::default() };
@@ -399,7 +405,8 @@ impl Group {
         {
             return;
         }
-        let (me, answered) = (self.raw.raft.id, self.raw.raft.prs().votes());
+        let me = self.raw.raft.id;
+        let answered = self.raw.raft.prs().votes();
         let silent = |id: &&u64| **id != me && !answered.contains_key(id);
         if let Some(voter) = self.membership.voters.iter().find(silent) {
             message.from = *voter;

@@ -125,7 +125,9 @@ impl Group {
     /// overwrites entries of a log that must only grow while it leads.
     pub(super) fn restamps(&mut self) {
         let raft = &mut self.raw.raft;
-        let (me, term, known) = (raft.id, raft.term, raft.raft_log.committed);
+        let me = raft.id;
+        let term = raft.term;
+        let known = raft.raft_log.committed;
         if !self.plants.old_entries_restamped {
             return;
         }

@@ -71,7 +71,8 @@ impl Group {
         if held || early || self.plants.read_without_quorum {
             let index = self.raw.raft.raft_log.committed;
             if held && !early {
-                let (group, term) = (self.id, self.raw.raft.term);
+                let group = self.id;
+                let term = self.raw.raft.term;
                 let reads = self.reading.len() as u64;
                 host.emit(RaftEvent::LeaseRead { group, term, index, reads });
             }
@@ -168,7 +169,8 @@ impl Group {
         let until = lease.until();
         if until > self.lease_stated && self.raw.raft.commit_to_current_term() {
             self.lease_stated = until;
-            let (group, term) = (self.id, self.raw.raft.term);
+            let group = self.id;
+            let term = self.raw.raft.term;
             let until_ns = (now + until.since(clock)).0;
             host.emit(RaftEvent::LeaseHeld { group, term, until_ns });
         }

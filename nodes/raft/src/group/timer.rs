@@ -38,7 +38,8 @@ impl Group {
             MsgRequestVoteResponse => None,
             _ => return None,
         };
-        let (elapsed, role) = (raft.election_elapsed, raft.state);
+        let elapsed = raft.election_elapsed;
+        let role = raft.state;
         Some(Timer { elapsed, pinned: self.pinned, role, asks })
     }
 

@@ -122,10 +122,15 @@ impl Head {
     fn read(header: &[u8]) -> Result<Head, &'static str> {
         let numbers = || {
             let mut n = Numbers(header);
-            let (crc, magic, members, image_crc) = (n.u32()?, n.u32()?, n.u32()?, n.u32()?);
-            let (group, format) = (n.u32()?, n.u32()?);
+            let crc = n.u32()?;
+            let magic = n.u32()?;
+            let members = n.u32()?;
+            let image_crc = n.u32()?;
+            let group = n.u32()?;
+            let format = n.u32()?;
             let mark = Mark { index: n.u64()?, term: n.u64()?, chain: n.u64()? };
-            let (image_len, since) = (n.u64()?, n.u64()?);
+            let image_len = n.u64()?;
+            let since = n.u64()?;
             let head = Head { crc, members, image_crc, group, format, mark, image_len, since };
             Some((magic, head))
         };
@@ -153,7 +158,8 @@ pub(crate) fn since(header: &[u8]) -> Result<u64, &'static str> {
 
 /// Takes a file apart and verifies it. There is at least one part.
 pub(crate) fn decode(rope: &Chunks) -> Result<Vec<Read>, &'static str> {
-    let (mut all, mut at) = (Vec::<Read>::new(), 0);
+    let mut all = Vec::<Read>::new();
+    let mut at = 0;
     while all.is_empty() || at < rope.len() {
         let (read, len) = section(&rope.slice(at, rope.len() - at))?;
         let rests = |last: &Read| (read.group, read.since) == (last.group, last.mark.index);
@@ -173,7 +179,8 @@ fn section(rope: &Chunks) -> Result<(Read, u64), &'static str> {
     let head = Head::read(&header)?;
     let members = reader.take(u64::from(head.members)).ok_or("its membership is cut short")?;
     let conf = head.verify(&header, &members)?;
-    let (front, len) = (reader.position(), head.image_len);
+    let front = reader.position();
+    let len = head.image_len;
     if len > reader.left() {
         return Err("its length is wrong");
     }
@@ -208,7 +215,8 @@ pub(crate) struct Arriving<'a> {
 
 impl<'a> Arriving<'a> {
     pub(crate) fn new(group: u32, mark: Mark, conf: &'a ConfState, len: u64) -> Arriving<'a> {
-        let (front, image) = (Vec::new(), crc32fast::Hasher::new());
+        let front = Vec::new();
+        let image = crc32fast::Hasher::new();
         Arriving { group, mark, conf, len, begin: 0, before: 0, front, head: None, image, left: 0 }
     }
 
@@ -326,7 +334,8 @@ mod tests {
         let marks: Vec<_> = all.iter().map(|r| (r.since, r.mark.index, r.data.len())).collect();
         assert_eq!(marks, [(0, 5, 0), (5, 7, 600), (7, 9, sample().1.len())]);
         // Without the one in the middle.
-        let (first, last) = (HEADER as u64 + 32, all[2].data.len() + HEADER as u64 + 40);
+        let first = HEADER as u64 + 32;
+        let last = all[2].data.len() + HEADER as u64 + 40;
         let mut holed = file.slice(0, first);
         holed.extend(&file.slice(file.len() - last, last));
         assert_eq!(decode(&holed).unwrap_err(), "its parts do not rest on one another");
@@ -365,7 +374,8 @@ mod tests {
 
     #[test]
     fn a_file_of_another_format_is_told_from_damage() {
-        let (mut bytes, conf) = (sample().0.to_bytes().to_vec(), ConfState::default());
+        let mut bytes = sample().0.to_bytes().to_vec();
+        let conf = ConfState::default();
         bytes[20] = 1;
         let damaged = Chunks::from(bytes.clone());
         assert_eq!(decode(&damaged).unwrap_err(), "its header's checksum is wrong");

@@ -53,8 +53,10 @@ fn refuse(group: u32, index: u64, why: &str) -> io::Error {
 /// Reads and verifies the snapshot at `mark`.
 pub(crate) async fn read(host: &Host, group: u32, mark: Mark) -> io::Result<Whole> {
     let disk = host.disk();
-    let (mut parts, mut links) = (VecDeque::new(), VecDeque::new());
-    let (mut index, mut conf) = (mark.index, None);
+    let mut parts = VecDeque::new();
+    let mut links = VecDeque::new();
+    let mut index = mark.index;
+    let mut conf = None;
     loop {
         let refuse = |why: &str| refuse(group, index, why);
         let opened = disk.open(&path(group, index), OpenMode::Existing).await;

@@ -48,7 +48,8 @@ pub(crate) struct Outgoing {
 impl Outgoing {
     /// Sends it and reports how that went.
     pub(crate) async fn run(mut self) {
-        let (group, to) = (self.group, self.message.to);
+        let group = self.group;
+        let to = self.message.to;
         let index = self.message.get_snapshot().get_metadata().index;
         let ok = self.transfer(index).await.is_ok();
         let _ = self.inbox.push(Input::SnapshotSent { group, to, index, ok });
@@ -60,7 +61,8 @@ impl Outgoing {
             true => rests_on(&disk, self.group, index).await?,
             false => vec![index],
         };
-        let (mut files, mut len) = (Vec::new(), 0);
+        let mut files = Vec::new();
+        let mut len = 0;
         for index in chain {
             let file = disk.open(&path(self.group, index), OpenMode::Existing).await?;
             let bytes = file.len().await?;

@@ -138,11 +138,13 @@ impl Taker {
             let delta = if captured.is_none() { self.delta(&replica) } else { None };
             let whole = || captured.unwrap_or_else(|| replica.machine.snapshot());
             let (since, image) = delta.unwrap_or_else(|| (0, whole()));
-            let (mark, conf) = (replica.mark, replica.conf.clone());
+            let mark = replica.mark;
+            let conf = replica.conf.clone();
             (mark, since, encode(group, mark, &conf, (since, &image)), conf)
         };
         let (mark, since, rope, conf) = self.thread.run(work, capture).await;
-        let (bytes, serialized) = (rope.len(), self.host.now());
+        let bytes = rope.len();
+        let serialized = self.host.now();
         let _image = self.buffer(bytes)?;
         let target = path(group, mark.index);
         let tmp = format!("{target}.tmp");
@@ -311,7 +313,8 @@ mod tests {
 
     #[test]
     fn a_whole_image_takes_its_buffers_and_a_streamed_one_next_to_nothing() {
-        let (claimed, bytes) = (|machine: &TestMachine| machine.memory_used(), 300_000);
+        let claimed = |machine: &TestMachine| machine.memory_used();
+        let bytes = 300_000;
         let machine = TestMachine::new();
         let mut taker = taker(&machine);
         drop(taker.buffer(bytes).unwrap());

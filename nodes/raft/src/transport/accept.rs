@@ -224,7 +224,8 @@ mod tests {
             let machine = TestMachine::new();
             machine.receives(&[&frame, &frame]);
             let accept = accept(&machine.host(), limit);
-            let (net, addr) = (machine.host().net(), host::Addr("n2".to_string()));
+            let net = machine.host().net();
+            let addr = host::Addr("n2".to_string());
             let conn = at_once(net.dial(&addr, Duration::ZERO, host::Style::Stream));
             let (tx, rx) = conn.expect("through").expect("dialled").split();
             let ended = at_once(receive(&accept, Purpose::Stream, 2, tx, rx)).is_some();

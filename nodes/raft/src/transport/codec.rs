@@ -62,7 +62,8 @@ pub(crate) fn encode(
     let mut flat = Vec::with_capacity(128);
     flat.put_bytes(0, HEAD);
     let mut bodies = Vec::new();
-    let (mut count, mut bytes) = (0u32, 0u64);
+    let mut count = 0u32;
+    let mut bytes = 0u64;
     let mut class = None;
     while count == 0 || (count < MAX_MESSAGES && more(bytes)) {
         let Some(envelope) = messages.next() else { break };
@@ -183,7 +184,8 @@ pub(crate) fn decode(
 /// Whether the log can take the entries at all: one index after the other, right behind the entry
 /// that the message names, under terms that do not fall and are not of the future.
 fn consecutive(message: &Message) -> Result<(), Garbage> {
-    let (mut index, mut term) = (message.index, message.log_term);
+    let mut index = message.index;
+    let mut term = message.log_term;
     for entry in message.entries.iter() {
         if index.checked_add(1) != Some(entry.index) || entry.term < term {
             return Err(Garbage("entries that are no piece of a log"));

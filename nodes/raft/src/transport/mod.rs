@@ -54,7 +54,10 @@ pub(crate) fn read_hello(frame: &Chunks, cluster: u64) -> Option<(Purpose, u64)>
     let whole = frame.len() == HELLO_LEN as u64;
     let flat: Bytes = if whole { frame.to_bytes() } else { return None };
     let mut n = Numbers(&flat);
-    let (magic, purpose, from, theirs) = (n.u32()?, n.u8()?, n.u64()?, n.u64()?);
+    let magic = n.u32()?;
+    let purpose = n.u8()?;
+    let from = n.u64()?;
+    let theirs = n.u64()?;
     if n.u32()? != crc32fast::hash(&flat[..HELLO_LEN - 4]) {
         return None;
     }

@@ -237,7 +237,8 @@ mod tests {
     fn a_heartbeat_needs_no_library() {
         let msg_type = MessageType::MsgHeartbeat;
         let beat = Message { msg_type, to: 2, from: 1, term: 300, ..Message::default() };
-        let (bytes, mut read) = (Bytes::from(beat.write_to_bytes().unwrap()), Message::default());
+        let bytes = Bytes::from(beat.write_to_bytes().unwrap());
+        let mut read = Message::default();
         assert!(is_everyday(&beat) && read_everyday(Fields(&bytes, &bytes), &mut read).is_some());
         assert_eq!(read, beat);
     }

@@ -171,7 +171,9 @@ impl Encoder {
     }
 
     pub(crate) fn hard(&mut self, group: u32, hard: &HardState) {
-        let (index, term, chain) = (hard.commit, hard.term, hard.vote);
+        let index = hard.commit;
+        let term = hard.term;
+        let chain = hard.vote;
         self.plain(HARD, group, Mark { index, term, chain }, &[]);
     }
 
@@ -245,8 +247,13 @@ pub(crate) fn decode_with(
     let header = reader.array::<HEADER>().ok_or(Bad::Damaged("a header is cut short"))?;
     let numbers = || {
         let mut n = Numbers(&header);
-        let (crc, kind, entry_type, _lag) = (n.u32()?, n.u8()?, n.u8()?, n.bytes(2)?);
-        let (lengths, sum, group) = ((n.u32()?, n.u32()?), n.u32()?, n.u32()?);
+        let crc = n.u32()?;
+        let kind = n.u8()?;
+        let entry_type = n.u8()?;
+        let _lag = n.bytes(2)?;
+        let lengths = (n.u32()?, n.u32()?);
+        let sum = n.u32()?;
+        let group = n.u32()?;
         let mark = Mark { index: n.u64()?, term: n.u64()?, chain: n.u64()? };
         Some(((crc, kind, entry_type), lengths, sum, group, mark))
     };
@@ -350,7 +357,8 @@ fn lengths(header: &[u8]) -> (u64, u64) {
 /// Up to where the segment is known to be durable, by what its records before `end` say; all of
 /// them are valid.
 pub(crate) fn known_durable(rope: &Chunks, end: u64) -> u64 {
-    let (mut reader, mut known) = (Reader::new(rope), 0);
+    let mut reader = Reader::new(rope);
+    let mut known = 0;
     while reader.position() + HEADER as u64 <= end {
         let at = reader.position();
         let Some(header) = reader.array::<HEADER>() else { break };

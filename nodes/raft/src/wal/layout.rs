@@ -153,7 +153,8 @@ impl Layout {
     /// Begins a segment if this boot has none yet, or if a record with so many bytes behind its header
     /// does not fit into the current one. One without entries takes any record.
     fn make_room(&mut self, len: u64) {
-        let (limit, batch) = (self.limit, self.encoder.len());
+        let limit = self.limit;
+        let batch = self.encoder.len();
         let full = |s: &Segment| {
             let holds = self.last.is_some() || !s.last.is_empty();
             holds && s.bytes + batch + HEADER as u64 + len > limit
@@ -181,7 +182,8 @@ impl Layout {
             }
         }
         let segment = self.segments.back_mut().expect("there is a current segment");
-        let (number, offset) = (segment.number, segment.bytes);
+        let number = segment.number;
+        let offset = segment.bytes;
         segment.bytes += len;
         if let Some((group, index)) = self.last.take() {
             let greatest = segment.last.entry(group).or_default();
@@ -228,7 +230,8 @@ impl Layout {
     /// Removes the oldest segments whose entries all lie behind their groups' durable snapshots.
     /// Yields the oldest that stays and the bytes that go.
     pub(crate) fn compact(&mut self, durable: impl Fn(u32) -> u64) -> Option<(u64, u64)> {
-        let (mut gone, mut bytes) = (Vec::new(), 0);
+        let mut gone = Vec::new();
+        let mut bytes = 0;
         while self.segments.len() > 1
             && self.segments[0].last.iter().all(|(group, last)| *last <= durable(*group))
         {
@@ -312,7 +315,8 @@ mod tests {
         ) {
             let mut layout =
                 Layout::new(1000, VecDeque::new(), BTreeMap::new(), 5, Owner::default());
-            let (mut index, mut places) = (0, Vec::new());
+            let mut index = 0;
+            let mut places = Vec::new();
             for batch in batches {
                 for len in batch {
                     index += 1;
@@ -338,7 +342,8 @@ mod tests {
             }
             let mut found = Vec::new();
             for (segment, file) in &files {
-                let (mut reader, mut entries) = (crate::rope::Reader::new(file), 0);
+                let mut reader = crate::rope::Reader::new(file);
+                let mut entries = 0;
                 while let Some(record) = decode(&mut reader, 5).unwrap() {
                     if let Record::Entry { entry, .. } = record {
                         let end = reader.position();

@@ -179,7 +179,8 @@ async fn segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
 /// A log of somebody else is refused before anything in its folder is changed: a node that went on
 /// with it would break what another has promised.
 fn check_owner(theirs: Owner, own: Owner) -> io::Result<()> {
-    let (of, here) = (theirs.member, own.member);
+    let of = theirs.member;
+    let here = own.member;
     let text = match (theirs.cluster == own.cluster, of == here) {
         (true, true) => return Ok(()),
         // Far more often the same node with a longer list than a namesake elsewhere.

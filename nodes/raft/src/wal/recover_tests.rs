@@ -145,7 +145,8 @@ fn segment(number: u64, commit: u64, slots: &[Slot]) -> Vec<u8> {
 /// Folders as power losses leave them, each with the last index that must be found.
 fn folders() -> Vec<(&'static str, u64, TestMachine)> {
     let all = slots(1, 9, 2, GENESIS);
-    let (one, two) = (segment(1, 0, &all[..4]), segment(2, 4, &all[4..8]));
+    let one = segment(1, 0, &all[..4]);
+    let two = segment(2, 4, &all[4..8]);
     let three = segment(3, 8, &all[8..]);
     let folder = |files: &[(u64, &[u8])]| {
         let machine = TestMachine::new();
@@ -234,8 +235,10 @@ fn changed(bytes: &mut [u8], at: usize, salt: u32, change: impl FnOnce(&mut [u8]
 #[test]
 fn what_another_version_wrote_is_refused_by_name_and_left_as_it_is() {
     let all = slots(1, 9, 2, GENESIS);
-    let (one, two) = (segment(1, 0, &all[..4]), segment(2, 4, &all[4..8]));
-    let (first, last) = (78 + 48, two.len() - 48);
+    let one = segment(1, 0, &all[..4]);
+    let two = segment(2, 4, &all[4..8]);
+    let first = 78 + 48;
+    let last = two.len() - 48;
     let kind: fn(&mut [u8]) = |record| record[4] = 9;
     let entry_type: fn(&mut [u8]) = |record| record[5] = 3;
     let magic: fn(&mut [u8]) = |record| record[48 + 13] = b'4';
@@ -248,7 +251,8 @@ fn what_another_version_wrote_is_refused_by_name_and_left_as_it_is() {
         (last, 5, nothing),
     ];
     for (number, (at, salt, change)) in cases.into_iter().enumerate() {
-        let (mut two, machine) = (two.clone(), TestMachine::new());
+        let mut two = two.clone();
+        let machine = TestMachine::new();
         changed(&mut two, at, salt, change);
         machine.put(&wal_file(1), &one);
         machine.put(&wal_file(2), &two);
@@ -280,7 +284,8 @@ fn damage_before_a_record_of_another_version_is_no_torn_end() {
 #[test]
 fn damage_in_the_middle_is_refused_and_left_as_it_is() {
     let all = slots(1, 9, 2, GENESIS);
-    let (mut one, two) = (segment(1, 0, &all[..4]), segment(2, 4, &all[4..8]));
+    let mut one = segment(1, 0, &all[..4]);
+    let two = segment(2, 4, &all[4..8]);
     let at = one.len() - 5;
     one[at] ^= 1;
     let machine = TestMachine::new();
@@ -295,7 +300,8 @@ fn damage_in_the_middle_is_refused_and_left_as_it_is() {
 #[test]
 fn a_segment_that_is_missing_or_empty_is_refused_and_nothing_is_removed() {
     let all = slots(1, 9, 2, GENESIS);
-    let (one, three) = (segment(1, 0, &all[..4]), segment(3, 8, &all[8..]));
+    let one = segment(1, 0, &all[..4]);
+    let three = segment(3, 8, &all[8..]);
     for two in [None, Some(&[][..])] {
         let machine = TestMachine::new();
         machine.put(&wal_file(1), &one);
@@ -318,7 +324,9 @@ fn batch(slot: &Slot, since: u64) -> Vec<u8> {
 /// Entries of 600 bytes in one segment, each in a batch of its own that knows all but so many of the
 /// batches before it to be durable.
 fn stamped(unsure: u64) -> (Vec<u8>, Vec<usize>) {
-    let (mut bytes, mut ends, mut chain) = (segment(1, 0, &[]), Vec::new(), GENESIS);
+    let mut bytes = segment(1, 0, &[]);
+    let mut ends = Vec::new();
+    let mut chain = GENESIS;
     for index in 1..=6 {
         let data = bytes::Bytes::from(vec![7; 600]);
         let context = crate::chain::seal(&[], crc32fast::hash(&data));

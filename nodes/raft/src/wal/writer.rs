@@ -294,7 +294,8 @@ impl Writer {
     /// steps were left.
     async fn carry_out(&mut self) -> io::Result<bool> {
         let clock = self.host.clock();
-        let (mut full_since, mut told) = (None, false);
+        let mut full_since = None;
+        let mut told = false;
         loop {
             let thread = self.thread.clone();
             match thread.block(self.take_steps()).await {
@@ -409,7 +410,8 @@ impl Writer {
 
     /// Makes durable what is written by now.
     fn flush(&self) -> impl Future<Output = io::Result<()>> + Send + use<> {
-        let (disk, ignores_errors) = (self.host.disk(), self.ignores_errors);
+        let disk = self.host.disk();
+        let ignores_errors = self.ignores_errors;
         let kept: Vec<_> = self.kept.iter().flatten().map(|(s, f)| (*s, f.clone())).collect();
         let open = self.open.as_ref().map(|open| open.file.clone());
         // Beside a sync that nobody waits for segments may be removed.

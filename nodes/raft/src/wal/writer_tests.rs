@@ -53,7 +53,9 @@ fn bench(machine: &TestMachine, kept: Option<Vec<u64>>) -> Bench {
 }
 
 fn cycled(machine: &TestMachine, cycle: Cycle, kept: Option<Vec<u64>>) -> Bench {
-    let (jobs, inbox, host) = (Mailbox::new(), Mailbox::new(), machine.host());
+    let jobs = Mailbox::new();
+    let inbox = Mailbox::new();
+    let host = machine.host();
     let thread = host.thread("wal");
     let writer = Writer::new(&host, &thread, (cycle, Duration::MAX), kept, &jobs, &inbox);
     Bench { jobs, inbox, writer }

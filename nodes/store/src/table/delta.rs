@@ -37,7 +37,8 @@ impl Table {
         let told = !self.plants.delta_skips_removed;
         let removed = || self.removed.iter().filter(|(_, at)| **at > since && told);
         let changed = || self.items.iter().filter(|(_, item)| item.version > since);
-        let (mut image, mut flat) = (Image::new(), BytesMut::new());
+        let mut image = Image::new();
+        let mut flat = BytesMut::new();
         flat.put_u64_le(changed().count() as u64);
         flat.put_u64_le(self.index);
         flat.put_u64_le(self.kept_sessions() as u64);
@@ -60,8 +61,11 @@ impl Table {
         let mut reader = Reader::new(delta);
         let head = reader.take(HEAD)?;
         let mut n = Numbers(&head);
-        let (count, index, sessions) = (items(n.u64()?)?, n.u64()?, n.u64()?);
-        let (since, removed) = (n.u64()?, n.u64()?);
+        let count = items(n.u64()?)?;
+        let index = n.u64()?;
+        let sessions = n.u64()?;
+        let since = n.u64()?;
+        let removed = n.u64()?;
         if since < self.index || index < self.index {
             return None;
         }

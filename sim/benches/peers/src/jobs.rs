@@ -102,7 +102,8 @@ impl Job {
             }
             Job::IdleTasks => {
                 for _ in 0..self.count() {
-                    let (own, done) = (machine.clone(), done.clone());
+                    let own = machine.clone();
+                    let done = done.clone();
                     machine.spawn(async move {
                         own.sleep(Duration::from_secs(1)).await;
                         done.fetch_add(1, Relaxed);
@@ -117,7 +118,9 @@ impl Job {
 
 /// Puts until all are acknowledged; none counts unless a crash was lived through.
 async fn puts(machine: &impl Machine, count: u64) -> u64 {
-    let (mut line, mut broken, mut put) = (reach(machine, 0).await, false, 0);
+    let mut line = reach(machine, 0).await;
+    let mut broken = false;
+    let mut put = 0;
     while put < count {
         if within(machine, exchange(&mut line, put)).await == Some(put) {
             machine.acked(put);

@@ -54,7 +54,8 @@ impl Machine for Wavetank {
     }
 
     async fn dial(&self, node: usize) -> Option<Self::Line> {
-        let (addr, within) = (Addr(format!("n{}:1", node + 1)), Duration::from_secs(1));
+        let addr = Addr(format!("n{}:1", node + 1));
+        let within = Duration::from_secs(1);
         self.0.0.net().dial(&addr, within, Style::Stream).await.ok().map(Conn::split)
     }
 
@@ -116,7 +117,8 @@ impl Check for InOrder {
 
 fn scenario(job: Job) -> String {
     let place = JOBS.iter().position(|known| *known == job).expect("a job");
-    let (when, lasts) = (CRASH.0.as_millis(), CRASH.1.as_millis());
+    let when = CRASH.0.as_millis();
+    let lasts = CRASH.1.as_millis();
     let crash = format!("kind = 'crash'\non = 'n1'\nwhen = '{when}ms'\nlasts = '{lasts}ms'");
     format!(
         "title = 'A job'\nprofile = 'ssd_lan'\nboot = '25ms'\nduration = '600s'\nsettle = '1ms'\n\

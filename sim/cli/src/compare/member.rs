@@ -64,8 +64,8 @@ pub fn real_member(session: &Session, args: &MemberArgs) -> Result<i32, Failure>
         .slower_syncs(args.syncs)
         .start()
         .map_err(failed)?;
-    let (node, (ends, ended)) =
-        (boot(machine.host(), members(args.me, &args.addresses)), std::sync::mpsc::channel());
+    let node = boot(machine.host(), members(args.me, &args.addresses));
+    let (ends, ended) = std::sync::mpsc::channel();
     machine.host().thread("main").spawn("node", async move { drop(ends.send(node.await)) });
     let why = ended.recv().ok().and_then(Result::err);
     Err(failed(why.unwrap_or_else(|| io::Error::other(machine.panics().join("; ")))))

@@ -78,7 +78,8 @@ pub fn line(runs: &[Run]) -> String {
 impl Both {
     fn rows(&self) -> [Row; 5] {
         std::array::from_fn(|at| {
-            let (real, simulated) = (column(&self.real, at), column(&self.simulated, at));
+            let real = column(&self.real, at);
+            let simulated = column(&self.simulated, at);
             let apart: f64 =
                 real.iter().flat_map(|a| real.iter().map(move |b| (a - b).abs())).sum();
             let spread = apart / (real.len() * (real.len() - 1)) as f64;
@@ -178,12 +179,14 @@ impl Page<'_> {
 
     /// For people.
     pub fn layout(&self) -> Layout {
-        let (mut page, Args { runs, steady, kills, profile, .. }) =
-            (Layout::new("compare"), self.args);
-        let (missed, all) = (self.missed(), self.all.len() * FIGURES.len());
+        let mut page = Layout::new("compare");
+        let Args { runs, steady, kills, profile, .. } = self.args;
+        let missed = self.missed();
+        let all = self.all.len() * FIGURES.len();
         let tone = if missed == 0 { Tone::Good } else { Tone::Warn };
         page.verdict = Some((tone, format!("{} of {all} figures within their aim", all - missed)));
-        let (heartbeat, election) = (show(self.timing.heartbeat), show_span(self.timing.election));
+        let heartbeat = show(self.timing.heartbeat);
+        let election = show_span(self.timing.election);
         page.lead(&format!(
             "{}, heartbeat {heartbeat}, election time-out {election}, over {}",
             self.load.about(),

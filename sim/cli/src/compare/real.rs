@@ -54,8 +54,8 @@ impl RunArgs {
     pub fn in_a_process(&self, stop: &AtomicBool) -> Result<Run, Failure> {
         let failed = |why| Failure::io(Path::new("a real run"), &why);
         let mut command = self.between.apart(std::env::current_exe().map_err(failed)?);
-        let (Script { steady, election, kills }, Change { syncs, links }) =
-            (self.script, self.change);
+        let Script { steady, election, kills } = self.script;
+        let Change { syncs, links } = self.change;
         let times =
             [("steady", steady), ("election", election), ("syncs", syncs), ("links", links)];
         command.arg("real-run").arg(&self.dir).args(["--between", self.between.word()]);
@@ -113,7 +113,8 @@ impl Seen {
 }
 
 fn hear_client(event: &dyn Event) {
-    let (now, mut seen) = (Instant::now(), SEEN.lock());
+    let now = Instant::now();
+    let mut seen = SEEN.lock();
     match (event as &dyn Any).downcast_ref() {
         Some(ClientEvent::Invoked { op, .. }) => drop(seen.asked.insert(*op, now)),
         Some(ClientEvent::Returned { op, end: OpEnd::Ok, .. }) => {
@@ -138,7 +139,8 @@ pub fn real_run(session: &Session, args: &RunArgs) -> Result<i32, Failure> {
 }
 
 fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Run> {
-    let (script, count) = (args.script, scenario.cluster.hosts as usize);
+    let script = args.script;
+    let count = scenario.cluster.hosts as usize;
     let network = Network::new(args.between, count)?;
     let reach = |address: &String| match args.change.links {
         Duration::ZERO => Ok(address.clone()),
@@ -153,7 +155,8 @@ fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Run> {
     let load = workload.start();
     thread::sleep(script.boot());
     let processes: Vec<u32> = running.iter().map(Child::id).chain([std::process::id()]).collect();
-    let (idle, begun) = (Threads::of(&processes), Instant::now());
+    let idle = Threads::of(&processes);
+    let begun = Instant::now();
     let until = |time: Duration| thread::sleep(time.saturating_sub(begun.elapsed()));
     for (number, machine) in (0..).zip(&clients) {
         let client = Client::real(machine.host(), members(0, &reached), number);
@@ -163,8 +166,8 @@ fn run(args: &RunArgs, scenario: &Scenario) -> io::Result<Run> {
     let steady = std::mem::take(&mut SEEN.lock().writes_ns);
     let cores_ns = Threads::of(&processes).since(&idle);
     let writes = Samples::of(&steady).ok_or_else(|| {
-        let (steady, hint) =
-            (show(script.steady), "try a longer time-out by --now, or a lower --rate");
+        let steady = show(script.steady);
+        let hint = "try a longer time-out by --now, or a lower --rate";
         io::Error::other(format!("no write was acknowledged in {steady}; {hint}"))
     })?;
     let mut kills = 0;
@@ -237,7 +240,8 @@ mod tests {
 
     #[test]
     fn time_without_a_leader_runs_from_its_end_to_the_next() {
-        let (mut seen, begun) = (Seen::NOTHING, Instant::now());
+        let mut seen = Seen::NOTHING;
+        let begun = Instant::now();
         for (ms, member, line) in [
             (0, 0, "candidate term 1"),
             (5, 0, "leader term 1"),

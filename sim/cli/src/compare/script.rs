@@ -114,7 +114,8 @@ impl Script {
     ) -> String {
         let [boot, duration, down, heartbeat, tick] =
             [self.boot(), self.duration(), self.down(), timing.heartbeat, timing.tick].map(show);
-        let (tables, election) = (load.tables(clients, 100_000_000), show_span(timing.election));
+        let tables = load.tables(clients, 100_000_000);
+        let election = show_span(timing.election);
         let kill = |number| {
             let when = show(self.kill(number));
             format!(
@@ -152,7 +153,8 @@ snapshot_every = 1000000000
                 Err(Failure { code: outcome.exit_code(), text })
             }
         };
-        let (steady, whole) = (run(self.steady)?, run(self.duration())?);
+        let steady = run(self.steady)?;
+        let whole = run(self.duration())?;
         let of = |outcome: &Outcome, word: &str| {
             let number = outcome.measure(word).map(|measure| measure.number());
             number.ok_or_else(|| Failure::data(format!("seed {seed} has not measured {word}")))

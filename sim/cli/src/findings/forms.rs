@@ -68,7 +68,8 @@ pub fn junit(suites: &[Suite]) -> String {
             )
         };
         let finding = |f: &Finding| {
-            let (class, reason) = (xml(&f.kind.class), xml(&f.line()));
+            let class = xml(&f.kind.class);
+            let reason = xml(&f.line());
             let more = xml(&format!("{}\n{}\n{}", f.title(), f.named(), f.command));
             let inside = match f.excused {
                 true => format!("<skipped message=\"seen before: {reason}\">{more}</skipped>"),
@@ -85,7 +86,8 @@ pub fn junit(suites: &[Suite]) -> String {
             )
         });
         let skipped = suite.findings.iter().filter(|f| f.excused).count();
-        let (tests, seconds) = (suite.findings.len() + 1, suite.seconds);
+        let tests = suite.findings.len() + 1;
+        let seconds = suite.seconds;
         let failures = tests - 1 - skipped + usize::from(suite.whole.is_some());
         text.push_str(&format!(
             "  <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"0\" \
@@ -123,12 +125,16 @@ fn code(text: &str) -> String {
 pub fn markdown(suite: &Suite) -> String {
     let failed: usize = suite.findings.iter().map(|f| f.seeds.len()).sum();
     let all = grouped(suite.passed + failed as u64);
-    let (name, asked, failed) = (code(&suite.name), code(&suite.asked), grouped(failed as u64));
+    let name = code(&suite.name);
+    let asked = code(&suite.asked);
+    let failed = grouped(failed as u64);
     let origin = suite.origin.as_ref().map_or(String::new(), |origin| format!(" ({origin})"));
     let mut text =
         format!("## {name}: {}\n\n{asked}: {failed} of {all} failed.{origin}\n\n", suite.verdict);
     for f in suite.findings.iter().take(KINDS_MAX) {
-        let (title, reason, command) = (code(&f.title()), code(&f.line()), code(&f.command));
+        let title = code(&f.title());
+        let reason = code(&f.line());
+        let command = code(&f.command);
         text.push_str(&format!("- **{title}** in {}\\\n  {reason}\\\n  {command}\n", f.named()));
     }
     if suite.findings.len() > KINDS_MAX {
@@ -171,10 +177,13 @@ mod tests {
             check: said.clone(),
             place: said.clone(),
         };
-        let (reason, command) = (said.clone(), said.clone());
+        let reason = said.clone();
+        let command = said.clone();
         let findings =
             vec![Finding { kind, seeds: vec![4], reason, command, known: false, excused: false }];
-        let (name, file, asked) = (said.clone(), Some(said.clone()), said.clone());
+        let name = said.clone();
+        let file = Some(said.clone());
+        let asked = said.clone();
         let suite = Suite {
             name,
             file,

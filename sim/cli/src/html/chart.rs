@@ -55,8 +55,10 @@ fn label((x, y): (f64, f64), anchor: &str, said: &str) -> Html {
 
 /// A front.
 pub fn plane(plane: &Plane) -> Html {
-    let (x, y) = (Scale::of(&plane.spots, |s| s.x, ACROSS), Scale::of(&plane.spots, |s| s.y, UP));
-    let ([left, right], [below, above]) = (ACROSS, UP);
+    let x = Scale::of(&plane.spots, |s| s.x, ACROSS);
+    let y = Scale::of(&plane.spots, |s| s.y, UP);
+    let [left, right] = ACROSS;
+    let [below, above] = UP;
     let mut parts = vec![
         label((right, below + 42.0), "end", &named(&plane.names[0], &x.0)),
         label((left, above - 18.0), "start", &named(&plane.names[1], &y.0)),
@@ -98,8 +100,8 @@ pub fn plane(plane: &Plane) -> Html {
 }
 
 fn dot(spot: &Spot, names: &[String; 2], (x, y): (&Scale, &Scale)) -> Html {
-    let ([at_x, left, right], [at_y, low, high]) =
-        (spot.x.map(|v| x.at(v)), spot.y.map(|v| y.at(v)));
+    let [at_x, left, right] = spot.x.map(|v| x.at(v));
+    let [at_y, low, high] = spot.y.map(|v| y.at(v));
     let kind =
         KINDS.iter().find(|(mark, ..)| spot.marks.starts_with(*mark)).map_or("", |kind| kind.1);
     let told = format!(

@@ -63,7 +63,9 @@ fn top(page: &Page<'_>) -> Sheet {
 }
 
 fn commands(page: &Page<'_>) -> Html {
-    let (o, program, asked) = (page.outcome, page.registry.program(), quoted(page.asked));
+    let o = page.outcome;
+    let program = page.registry.program();
+    let asked = quoted(page.asked);
     let verbs: &[&str] = if o.class.is_some() { &["run", "shrink", "cause"] } else { &["run"] };
     let typed =
         |verb| command(&format!("{program} {verb} {asked} --seed {}{}", o.seed, page.typed));
@@ -88,7 +90,8 @@ fn measures(page: &Page<'_>) -> Html {
 
 /// What the picture has besides the film.
 fn outline(page: &Page<'_>) -> Value {
-    let (o, choice) = (page.outcome, page.choice(story::LINES_MAX));
+    let o = page.outcome;
+    let choice = page.choice(story::LINES_MAX);
     let story = choice.lines.iter().map(|at| {
         let line = &o.trace[*at];
         json!({

@@ -117,7 +117,8 @@ impl SweepPage {
     }
 
     fn render(&self) -> String {
-        let (worst, done) = (&self.parts[0], self.parts.len());
+        let worst = &self.parts[0];
+        let done = self.parts.len();
         let sum = |of: fn(&Part) -> u64| grouped(self.parts.iter().map(of).sum());
         let mut lead = format!("{} of {} seeds failed", sum(|p| p.failed), sum(|p| p.seeds));
         let (tone, word) = match worst.verdict {

@@ -24,7 +24,8 @@ pub struct Seen {
 
 /// Reads either form.
 pub fn read(path: &Path, registry: &Registry) -> Result<Seen, Failure> {
-    let (name, text) = (path.display().to_string(), text::read(path)?);
+    let name = path.display().to_string();
+    let text = text::read(path)?;
     let seen = match text.trim_start().starts_with('{') {
         true => {
             let run = serde_json::Deserializer::from_str(&text).into_iter().next();

@@ -101,7 +101,9 @@ impl Tally {
         if !self.notes.is_empty() {
             text.push_str(&format!("\n{}\n", self.notes.join("\n")));
         }
-        let (violated, unknown, bad) = (self.violated, self.unknown, self.bad);
+        let violated = self.violated;
+        let unknown = self.unknown;
+        let bad = self.bad;
         let good = judged - violated - unknown - self.valid;
         let valid = if self.valid > 0 { format!("{} valid, ", self.valid) } else { String::new() };
         let paint = Paint::stdout();

@@ -39,8 +39,8 @@ impl Constants {
     /// Those of a profile, by its name or path.
     pub fn load(session: &Session, name: &str) -> Result<Constants, Failure> {
         if !host::text::is_toml(name) {
-            let (file, is_word) =
-                (format!("{name}.toml"), session.library.profile_text(name).is_ok());
+            let file = format!("{name}.toml");
+            let is_word = session.library.profile_text(name).is_ok();
             if !is_word && Path::new(&file).is_file() {
                 return Err(Failure::usage(format!(
                     "--profile: a file goes by its whole name, `{file}`"

@@ -68,7 +68,9 @@ impl Load {
     /// follow.
     pub fn tables(&self, clients: Clients, writes: u64) -> String {
         let [soonest, pace, latest] = [3, 4, 5].map(|quarters| show(clients.pace * quarters / 4));
-        let (count, value, members) = (clients.count, show_size(self.value), self.members);
+        let count = clients.count;
+        let value = show_size(self.value);
+        let members = self.members;
         format!(
             r#"[[workload]]
 kind = "kv_write"

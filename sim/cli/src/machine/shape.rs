@@ -41,7 +41,8 @@ impl Known {
         let mut known = BTreeMap::new();
         let bounded = |text: &str| match parse_duration(text)? {
             d if d < least || d > most => {
-                let (least, most) = (show(least), show(most));
+                let least = show(least);
+                let most = show(most);
                 Err(format!("`{}` is out of range; allowed: {least} to {most}", text.trim()))
             }
             d => Ok(nanos(d)),
@@ -76,7 +77,8 @@ impl Known {
     /// # Panics
     /// If there is none.
     pub fn of(points: impl IntoIterator<Item = (u32, u64)>) -> Known {
-        let (mut all, mut most): (BTreeMap<u32, u64>, u64) = (points.into_iter().collect(), 0);
+        let mut all: BTreeMap<u32, u64> = points.into_iter().collect();
+        let mut most: u64 = 0;
         assert!(!all.is_empty(), "something is known");
         for ns in all.values_mut() {
             most = most.max(*ns);
@@ -140,7 +142,8 @@ impl Known {
 
     fn ends(&self) -> ((u32, u64), (u32, u64)) {
         let pair = |(p, ns): (&u32, &u64)| (*p, *ns);
-        let (first, last) = (self.0.first_key_value(), self.0.last_key_value());
+        let first = self.0.first_key_value();
+        let last = self.0.last_key_value();
         (first.map(pair).expect("never empty"), last.map(pair).expect("never empty"))
     }
 
@@ -171,7 +174,8 @@ pub fn round_trip_ns(way: &Quantiles, p: u32) -> u64 {
 
 /// A quantile on the far side of the nearest that is known.
 fn beyond(base: &Quantiles, (near, ns): (u32, u64), p: u32, tail: Tail) -> u64 {
-    let (there, here) = (base.at_ppm(u64::from(p)), base.at_ppm(u64::from(near)));
+    let there = base.at_ppm(u64::from(p));
+    let here = base.at_ppm(u64::from(near));
     let scaled = |n: u64| match here {
         0 => u128::from(ns),
         _ => u128::from(n) * u128::from(ns) / u128::from(here),
@@ -232,7 +236,8 @@ mod tests {
         let mut trips: Vec<u64> =
             ways.iter().flat_map(|a| ways.iter().map(move |b| a + b)).collect();
         trips.sort_unstable();
-        let (p50, p99) = (trips[500_000] / 1_000_000, trips[990_000] / 1_000_000);
+        let p50 = trips[500_000] / 1_000_000;
+        let p99 = trips[990_000] / 1_000_000;
         assert!((10..=11).contains(&p50) && (38..=44).contains(&p99), "{p50} ms, {p99} ms");
     }
 

@@ -133,8 +133,11 @@ pub fn bandwidths(
     wanted: impl Fn() -> bool,
 ) -> io::Result<Option<[Rate; 2]>> {
     let path = dir.join("bulk");
-    let (mut file, mut block) = (File::create(&path)?, noise(BLOCK.min(bytes)));
-    let (begun, size, mut blocks) = (Instant::now(), block.len() as u64, 0);
+    let mut file = File::create(&path)?;
+    let mut block = noise(BLOCK.min(bytes));
+    let begun = Instant::now();
+    let size = block.len() as u64;
+    let mut blocks = 0;
     while blocks == 0 || ((blocks + 1) * size <= bytes && begun.elapsed() < time) {
         if !wanted() {
             return Ok(None);
@@ -148,7 +151,8 @@ pub fn bandwidths(
     file.sync_data()?;
     let write = speed(blocks * size, begun);
     fadvise(&file, 0, None, Advice::DontNeed)?;
-    let (mut file, begun) = (File::open(&path)?, Instant::now());
+    let mut file = File::open(&path)?;
+    let begun = Instant::now();
     (0..blocks).take_while(|_| wanted()).try_for_each(|_| file.read_exact(&mut block))?;
     let read = speed(blocks * size, begun);
     fs::remove_file(path)?;

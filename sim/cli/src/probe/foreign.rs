@@ -167,9 +167,11 @@ fn gaps(text: &str) -> Option<f64> {
     let number = |line: &str| {
         reply(line).and(line.split_once("seq=")?.1.split(' ').next()?.parse::<u16>().ok())
     };
-    let (mut sent, mut answered) = (0, 0);
+    let mut sent = 0;
+    let mut answered = 0;
     for run in text.split("ping ") {
-        let (mut seen, mut last) = (BTreeSet::new(), None);
+        let mut seen = BTreeSet::new();
+        let mut last = None;
         for number in run.lines().filter_map(number) {
             let step = |last: i64| last + i64::from(number.wrapping_sub(last as u16).cast_signed());
             seen.insert(*last.insert(last.map_or(i64::from(number), step)));

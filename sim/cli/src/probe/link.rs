@@ -60,8 +60,10 @@ impl Echo {
             .max_connections(128)
             .start()
             .map_err(failed)?;
-        let ((listens, listening), (asks, asked)) = (mpsc::channel(), mpsc::sync_channel(1));
-        let (host, at) = (machine.host(), address.clone());
+        let (listens, listening) = mpsc::channel();
+        let (asks, asked) = mpsc::sync_channel(1);
+        let host = machine.host();
+        let at = address.clone();
         machine.host().thread("echo").spawn("accept", async move {
             let listener = match host.net().listen(&at).await {
                 Ok(listener) => listener,
@@ -122,7 +124,8 @@ impl Link {
     }
 
     async fn ask(&mut self, within: Duration) -> io::Result<u64> {
-        let (Link(host, sender, receiver), begun) = (self, Instant::now());
+        let Link(host, sender, receiver) = self;
+        let begun = Instant::now();
         let asked = async {
             sender.send(CLASS, QUESTION.to_vec().into()).await?;
             receiver.recv().await
@@ -139,7 +142,8 @@ impl Link {
     /// The speed at which so many bytes arrive, or those that leave within this time.
     pub async fn bandwidth(&mut self, bytes: u64, time: Duration) -> io::Result<Rate> {
         let frame = Chunks::from(noise(BULK));
-        let (begun, mut sent) = (Instant::now(), 0);
+        let begun = Instant::now();
+        let mut sent = 0;
         while sent == 0 || (sent + BULK <= bytes && begun.elapsed() < time) {
             let taken = self.0.clock().within(SILENCE, self.1.send(CLASS, frame.clone())).await;
             taken.ok_or(io::ErrorKind::TimedOut)??;

@@ -142,7 +142,8 @@ impl Page<'_> {
     }
 
     fn stands_out(&self) -> Vec<String> {
-        let (machine, time) = (&self.constants.hardware, |d: Duration| time(nanos(d)));
+        let machine = &self.constants.hardware;
+        let time = |d: Duration| time(nanos(d));
         let mut said = Vec::new();
         if self.survey.in_memory {
             said.push("This folder is in memory: its syncs say nothing of a disk.".to_string());
@@ -165,7 +166,8 @@ impl Page<'_> {
                 time(long)
             ));
         }
-        let (trip, sync) = (round_trip(machine, HALF), sync(machine, HALF));
+        let trip = round_trip(machine, HALF);
+        let sync = sync(machine, HALF);
         said.push(format!(
             "A commit takes a round trip and a sync, {} as a rule, most of it for the {}.",
             time(trip + sync),
@@ -179,7 +181,8 @@ impl Page<'_> {
         let ms = |ns: u64| ns as f64 / 1e6;
         let measured = |(of, samples): (&Of, Samples)| {
             let [p50, p99, p999, max] = [HALF, P99, P999, ALL].map(|p| ms(samples.at(p)));
-            let (n, ci) = (samples.count(), samples.interval(P99).map(|both| both.map(ms)));
+            let n = samples.count();
+            let ci = samples.interval(P99).map(|both| both.map(ms));
             (
                 name(of),
                 json!({"samples": n, "p50": p50, "p99": p99, "p999": p999, "max": max, "p99_ci": ci}),

@@ -36,7 +36,8 @@ impl Samples {
 
     /// Where that quantile lies with 95 % confidence; `None` if too few samples are beyond it to tell.
     pub fn interval(&self, p: u32) -> Option<[u64; 2]> {
-        let (n, p) = (self.0.len() as f64, f64::from(p) / f64::from(ALL));
+        let n = self.0.len() as f64;
+        let p = f64::from(p) / f64::from(ALL);
         let off = 1.96 * (n * p * (1.0 - p)).sqrt();
         let low = ((n * p - off) as usize).checked_sub(1)?;
         Some([self.0[low], *self.0.get((n * p + off).ceil() as usize)?])

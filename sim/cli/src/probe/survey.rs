@@ -102,7 +102,8 @@ impl<T: Send + 'static> Crew<T> {
         let own = |dir: &Path| Machine::builder("probe", dir.join(self.all.len().to_string()));
         let machine = dir.map_or_else(|| Machine::diskless("probe"), own).start();
         let machine = machine.map_err(|why| Failure::io(Path::new(about), &why))?;
-        let ((done, result), task) = (mpsc::channel(), task(machine.host()));
+        let (done, result) = mpsc::channel();
+        let task = task(machine.host());
         machine.host().thread("probe").spawn("probe", async move { drop(done.send(task.await)) });
         self.all.push((about.to_string(), result));
         self.machines.push(machine);
@@ -111,7 +112,8 @@ impl<T: Send + 'static> Crew<T> {
 
     /// What they come to in about this time; the first error ends all.
     fn results(mut self, time: Duration, stop: &AtomicBool) -> Result<Vec<T>, Failure> {
-        let (begun, mut results) = (Instant::now(), Vec::new());
+        let begun = Instant::now();
+        let mut results = Vec::new();
         let mut progress = Progress::new("measuring", time.as_secs());
         while !self.all.is_empty() && !stop.load(Ordering::SeqCst) {
             std::thread::sleep(LOOK);
@@ -155,7 +157,8 @@ impl Beat {
     /// Holds the thread until the next one, if there is one. Timers of hosts ring by the millisecond, each
     /// host at its own.
     fn next(&self) -> bool {
-        let (now, pace) = (nanos(self.begun.elapsed()), nanos(self.pace));
+        let now = nanos(self.begun.elapsed());
+        let pace = nanos(self.pace);
         let due = Duration::from_nanos(now + pace - now % pace);
         while due < self.time && !self.over.load(Ordering::SeqCst) {
             let Some(wait) = due.checked_sub(self.begun.elapsed()) else { return true };
@@ -174,7 +177,8 @@ async fn syncs(
     beat: Beat,
     [appends, syncs]: [Taken; 2],
 ) -> io::Result<()> {
-    let (log, mut first) = (Log::open(&host, value).await?, true);
+    let log = Log::open(&host, value).await?;
+    let mut first = true;
     while beat.next() | std::mem::take(&mut first) {
         let [append, sync] = log.write().await?;
         _ = (appends.send(append), syncs.send(sync));
@@ -183,7 +187,8 @@ async fn syncs(
 }
 
 async fn round_trips(host: Host, peer: String, beat: Beat, taken: Taken) -> io::Result<()> {
-    let (mut link, mut first) = (Link::to(host, &peer).await?, true);
+    let mut link = Link::to(host, &peer).await?;
+    let mut first = true;
     while beat.next() | std::mem::take(&mut first) {
         _ = taken.send(link.round_trip().await?);
     }
@@ -193,7 +198,8 @@ async fn round_trips(host: Host, peer: String, beat: Beat, taken: Taken) -> io::
 /// One timer after the other without a gap, so that each time the process stands still is seen.
 async fn timers(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
     let clock = host.clock();
-    let (mut due, end) = (clock.now(), clock.now() + beat.time);
+    let mut due = clock.now();
+    let end = clock.now() + beat.time;
     while due < end {
         due = due + beat.pace;
         clock.sleep_until(due).await;
@@ -210,7 +216,8 @@ async fn timers(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
 async fn wakings(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
     let other = host.thread("sleeps");
     while beat.next() {
-        let (took, handed) = (taken.clone(), Instant::now());
+        let took = taken.clone();
+        let handed = Instant::now();
         other.spawn("wakes", async move { _ = took.send(nanos(handed.elapsed())) }).join().await;
     }
     Ok(())
@@ -224,7 +231,8 @@ impl Survey {
         time: Duration,
         stop: &AtomicBool,
     ) -> Result<(), Failure> {
-        let (mut crew, begun) = (Crew::new(), Instant::now());
+        let mut crew = Crew::new();
+        let begun = Instant::now();
         let over = Arc::clone(&crew.over);
         let beat = |pace| Beat { begun, pace, time, over: Arc::clone(&over) };
         let mut all = Vec::new();
@@ -270,7 +278,8 @@ impl Survey {
         time: Duration,
         stop: &AtomicBool,
     ) -> Result<(), Failure> {
-        let (each, bytes) = (time / (2 + plan.peers.len() as u32), plan.bytes.0 / 2);
+        let each = time / (2 + plan.peers.len() as u32);
+        let bytes = plan.bytes.0 / 2;
         let whole = || !stop.load(Ordering::SeqCst);
         if let Some(scratch) = plan.scratch.filter(|_| whole()) {
             let both = disk::bandwidths(&scratch.path, bytes, each, whole);
@@ -283,7 +292,8 @@ impl Survey {
         }
         let mut links = Vec::new();
         for peer in plan.peers.iter().take_while(|_| whole()) {
-            let (mut crew, peer) = (Crew::new(), peer.clone());
+            let mut crew = Crew::new();
+            let peer = peer.clone();
             crew.start(&format!("peer {peer}"), None, |host| async move {
                 Link::to(host, &peer).await?.bandwidth(bytes, each).await
             })?;
@@ -318,7 +328,8 @@ impl Survey {
                 format!("{here}: one burst of {} at most.", show_size(Size(plan.bytes.0 / 2)));
             constants.set(name, &show_rate(*speed), &origin);
         }
-        let (all, machine) = (self.samples(), constants.hardware.clone());
+        let all = self.samples();
+        let machine = constants.hardware.clone();
         // What the model adds by itself is taken off.
         let moved_ns = |speed: Rate| plan.value.0 * 1_000_000_000 / speed.0;
         if let (Some(appends), Some(syncs), Some(scratch)) =

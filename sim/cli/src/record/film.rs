@@ -83,7 +83,9 @@ impl Observer for Film {
 
 impl Film {
     fn event(&mut self, at_ns: Time, by: Actor, event: &dyn Event) {
-        let (source, word, weight) = (event.source(), event.word(), event.weight());
+        let source = event.source();
+        let word = event.word();
+        let weight = event.weight();
         let role = event.role().map(|role| role.mark);
         self.led |= role == Some('L');
         let election = role == Some('C') && std::mem::take(&mut self.led);
@@ -177,7 +179,9 @@ impl Row {
                 words.len() - 1
             })
         };
-        let (at, host, thread) = (self.at_ns, self.by.host, number(self.by.thread.unwrap_or("")));
+        let at = self.at_ns;
+        let host = self.by.host;
+        let thread = number(self.by.thread.unwrap_or(""));
         let cause = match self.by.cause {
             Cause::Frame(frame) => frame as i64,
             Cause::Timer => -1,

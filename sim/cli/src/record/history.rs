@@ -65,7 +65,8 @@ impl History {
         match event {
             ClientEvent::Invoked { client, op, kind, key, value } => {
                 let value = Some(*value).filter(|_| *kind != "delete");
-                let (key, call) = (key.clone(), self.now);
+                let key = key.clone();
+                let call = self.now;
                 let asked =
                     Op { client: *client, kind, key, value, expects: None, call, end: None };
                 self.open.entry((*client, *op)).or_insert((asked, Vec::new()));
@@ -152,7 +153,8 @@ impl History {
                 free.insert(processes[i]);
             }
             let (f, values) = self.said(op);
-            let (process, value) = (processes[i], &values[usize::from(kind == "ok")]);
+            let process = processes[i];
+            let value = &values[usize::from(kind == "ok")];
             lines.push((
                 moment,
                 format!(":process {process}, :type :{kind}, :f :{f}, :value {value}"),

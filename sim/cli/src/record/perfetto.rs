@@ -79,7 +79,8 @@ impl Perfetto {
     /// A slice of a thread's track.
     fn slice(&mut self, track: Track, (from_ns, to_ns): (Time, Time), mut event: Value) {
         // A thread with the number of a process would be taken for that one's main thread.
-        let (fresh, pid) = (pid(self.hosts.len()) + self.tids.len(), track.0);
+        let fresh = pid(self.hosts.len()) + self.tids.len();
+        let pid = track.0;
         let tid = *self.tids.entry(track).or_insert(fresh);
         if tid == fresh {
             let args = json!({"name": track.1});
@@ -104,7 +105,8 @@ impl Perfetto {
     }
 
     pub(super) fn span(&mut self, span: &Span) {
-        let (pid, time) = (pid(span.by.host), (span.from_ns, span.to_ns));
+        let pid = pid(span.by.host);
+        let time = (span.from_ns, span.to_ns);
         let mut event = json!({"cat": span.kind.word(), "name": span.name});
         if !span.end.is_empty() {
             event["args"]["end"] = json!(span.end);

@@ -95,7 +95,9 @@ impl<T> Reel<T> {
     }
 
     pub fn gaps(&self) -> Vec<Gap> {
-        let (mut gaps, mut next, mut from_ns) = (Vec::new(), 0, 0);
+        let mut gaps = Vec::new();
+        let mut next = 0;
+        let mut from_ns = 0;
         let places = self.items.iter().map(|item| (item.0, item.1));
         for (place, at_ns) in places.chain([(self.count, self.last_ns)]) {
             if place > next {

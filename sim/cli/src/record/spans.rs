@@ -201,7 +201,8 @@ mod tests {
 
     #[test]
     fn a_death_cuts_off_the_syncs_of_its_host_and_not_the_stall_of_its_disk() {
-        let (mut spans, on) = (Spans::default(), |host| Actor { host, ..Actor::default() });
+        let mut spans = Spans::default();
+        let on = |host| Actor { host, ..Actor::default() };
         spans.see(1, &Seen::Event { by: on(0), event: &KernelEvent::DiskStalled });
         for host in [0, 1] {
             spans.see(2, &Seen::Began { by: on(host), ticket: 7, what: Busy::Sync("wal") });

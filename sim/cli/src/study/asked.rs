@@ -35,8 +35,10 @@ pub struct Asked {
 impl Asked {
     /// A study by name or path, with what was set.
     pub fn new(session: &Session, question: &Question) -> Result<Asked, Failure> {
-        let (study, sets) = (question.study(session)?, &question.sets);
-        let (mut fixed, mut others) = (Vec::new(), Vec::new());
+        let study = question.study(session)?;
+        let sets = &question.sets;
+        let mut fixed = Vec::new();
+        let mut others = Vec::new();
         for (key, value) in sets {
             if value.is_empty() || value.contains('=') {
                 return Err(Failure::usage(format!("--set: `{key}={value}` is not NAME=VALUE")));

@@ -54,7 +54,9 @@ impl Request {
     fn parse(line: &str) -> Option<Request> {
         let mut numbers = line.split(' ').map(|n| n.parse::<u64>().ok());
         let mut next = || numbers.next().flatten();
-        let (cell, from, to) = (next()? as usize, next()?, next()?);
+        let cell = next()? as usize;
+        let from = next()?;
+        let to = next()?;
         Some(Request { cell, from, to })
     }
 }

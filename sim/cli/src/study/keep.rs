@@ -102,8 +102,10 @@ pub fn update_results(
     args: &UpdateResults,
     meant: &dyn Fn(&str) -> bool,
 ) -> Result<usize, Failure> {
-    let (dir, never) = (folder(session)?, AtomicBool::new(false));
-    let (mut differing, mut names) = (0, BTreeSet::new());
+    let dir = folder(session)?;
+    let never = AtomicBool::new(false);
+    let mut differing = 0;
+    let mut names = BTreeSet::new();
     for name in session.library.study_names() {
         let study = session.library.study(&name)?;
         let page = format!("{name}.txt");

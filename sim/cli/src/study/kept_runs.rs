@@ -56,7 +56,8 @@ impl Row {
 
     /// A run that its process died of.
     pub fn lost(cell: &str, seed: u64, class: &str) -> Row {
-        let (verdict, class) = ("fail".to_string(), class.to_string());
+        let verdict = "fail".to_string();
+        let class = class.to_string();
         Row { cell: cell.to_string(), seed, verdict, class, load_ns: 0, data: Vec::new() }
     }
 
@@ -196,7 +197,9 @@ mod tests {
     fn row(seed: u64, values: &[Option<(u64, usize)>]) -> Row {
         let data = values.iter().map(|v| v.map(|(n, unit)| (n, Unit::ALL[unit])));
         let words = |text: &str| text.to_string();
-        let (cell, verdict, class) = (words("c0ffee"), words("fail"), words("liveness"));
+        let cell = words("c0ffee");
+        let verdict = words("fail");
+        let class = words("liveness");
         Row { cell, seed, verdict, class, load_ns: seed * 7, data: data.collect() }
     }
 

@@ -39,10 +39,12 @@ pub struct Page<'a> {
 impl<'a> Page<'a> {
     /// Draws the conclusions.
     pub fn new(finished: &'a Finished) -> Page<'a> {
-        let (study, table) = (&finished.asked.study, &finished.table);
+        let study = &finished.asked.study;
+        let table = &finished.table;
         let cells = 0..table.cells.len();
         let texts = |i| table.broken(study, i).iter().map(|c| c.text.as_str()).collect();
-        let (front, advice) = (table.front(study), table.advice(study));
+        let front = table.front(study);
+        let advice = table.advice(study);
         Page { study, finished, table, front, broken: cells.map(texts).collect(), advice }
     }
 
@@ -110,7 +112,8 @@ impl<'a> Page<'a> {
     /// As a page to look at. A study that says nothing of a front or a map is drawn by its first columns and
     /// parameters.
     pub fn layout(&self) -> Layout {
-        let (seeds, cells) = (&self.finished.seeds, self.table.cells.len());
+        let seeds = &self.finished.seeds;
+        let cells = self.table.cells.len();
         let mut page = Layout::new(&self.study.name);
         page.lead(&self.study.title);
         page.lead(&format!(
@@ -143,7 +146,8 @@ impl<'a> Page<'a> {
     /// What runs the first of them again.
     fn again(&self, failed: &Failed) -> String {
         let Finished { asked, program, .. } = self.finished;
-        let ((cell, seed), scenario) = (failed.first, quoted(&self.study.scenario));
+        let (cell, seed) = failed.first;
+        let scenario = quoted(&self.study.scenario);
         let sets = set(&asked.sets_of(cell));
         format!("{program} run {scenario} --seed {seed} {sets}").trim_end().to_string()
     }
@@ -356,7 +360,8 @@ impl<'a> Page<'a> {
                 format!("{name} {}", spoken(&cell.params[p]))
             });
             let title = title.collect::<Vec<_>>().join(", ");
-            let (x, y) = (spoken(&cell.params[map.x]), spoken(&cell.params[map.y]));
+            let x = spoken(&cell.params[map.x]);
+            let y = spoken(&cell.params[map.y]);
             let summary = cell.summaries[column].as_ref();
             let best = self.advice.iter().any(|a| a.names(i));
             let tile = Tile {

@@ -60,10 +60,12 @@ impl Question {
         let name = self.study(session)?.scenario;
         let mut sets: Vec<_> =
             machine.profile.iter().map(|p| ("profile".to_string(), p.clone())).collect();
-        let (own, other) = (session.scenario(&name, &[])?, session.scenario(&name, &sets)?);
+        let own = session.scenario(&name, &[])?;
+        let other = session.scenario(&name, &sets)?;
         let free: Vec<&str> = priced(&own).difference(&priced(&other)).copied().collect();
         if !free.is_empty() {
-            let (profile, free) = (machine.name(), free.join(", "));
+            let profile = machine.name();
+            let free = free.join(", ");
             err(&format!("warning: {profile} has no price for {free}: that work takes no time\n"));
         }
         let given = machine.given(&other.profile.hardware)?.into_iter();
@@ -169,7 +171,8 @@ fn vary(study: &mut Study, name: &str, values: &str) -> Result<(), String> {
     }
     let sets_it = |p: &Param| p.keys.iter().any(|k| k == name || k.ends_with(&format!(".{name}")));
     let at = study.param(name).or(study.params.iter().position(sets_it)).unwrap_or_else(|| {
-        let (name, keys) = (name.to_string(), vec![name.to_string()]);
+        let keys = vec![name.to_string()];
+        let name = name.to_string();
         study.params.push(Param { name, keys, values: Vec::new(), place: String::new() });
         study.recommend.iter_mut().flat_map(|r| &mut r.against).for_each(|cell| cell.push(None));
         study.params.len() - 1

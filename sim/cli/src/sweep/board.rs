@@ -109,7 +109,8 @@ impl Board {
     /// The end of a sweep that cannot go on: what was finished is told, and is kept.
     pub fn give_up(&mut self, failure: Failure) -> Failure {
         self.finish(failure.code);
-        let (kept, all) = (self.tally.seeds, self.seeds.count());
+        let kept = self.tally.seeds;
+        let all = self.seeds.count();
         Failure { text: format!("{}; {kept} of {all} seeds are kept", failure.text), ..failure }
     }
 

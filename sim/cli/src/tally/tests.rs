@@ -58,7 +58,8 @@ fn undecided_seeds_are_tolerated_up_to_their_share() {
     (0..99).for_each(|seed| tally.add(&run(seed, "pass", None, 1.0)));
     tally.add(&undecided(99));
     assert_eq!((tally.unknown.seeds, tally.failed, tally.undecided_too_often()), (1, 0, false));
-    let (bound, fewer) = (tally.upper_bound().unwrap(), 1.0 - 0.05f64.powf(1.0 / 99.0));
+    let bound = tally.upper_bound().unwrap();
+    let fewer = 1.0 - 0.05f64.powf(1.0 / 99.0);
     assert!((bound - fewer).abs() < 1e-12, "an undecided seed excludes nothing");
     tally.add(&undecided(100));
     assert!(tally.undecided_too_often());

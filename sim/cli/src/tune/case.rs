@@ -62,7 +62,8 @@ impl Test {
 impl Case {
     /// Refuses what cannot be answered.
     pub fn check(&self) -> Result<(), String> {
-        let (machine, System { word, value_max, .. }) = (&self.machine.hardware, self.system);
+        let machine = &self.machine.hardware;
+        let System { word, value_max, .. } = self.system;
         if self.load.value > *value_max {
             return Err(format!(
                 "--value: {word} takes {} at most, as it comes",
@@ -108,7 +109,8 @@ impl Case {
         let survive = self.troubles().into_iter().map(twice).collect();
         let disk = self.machine.with_syncs("Four times as long.", |ns| 4 * ns);
         let link = self.machine.with_links("25 ms longer.", |ns| ns + 25_000_000);
-        let (value, members) = (Size(10 * self.load.value.0), self.load.members + 2);
+        let value = Size(10 * self.load.value.0);
+        let members = self.load.members + 2;
         let mut all = vec![
             ("troubles", "troubles twice as long".to_string(), Case { survive, ..self.clone() }),
             ("disk", "syncs 4 times as slow".to_string(), on(disk)),

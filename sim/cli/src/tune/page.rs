@@ -104,7 +104,8 @@ impl Page<'_> {
     }
 
     fn recommended(&self) -> Vec<Part> {
-        let (system, today) = (self.case.system, self.answer.price(self.answer.today));
+        let system = self.case.system;
+        let today = self.answer.price(self.answer.today);
         let Some(best) = self.answer.best() else {
             let longest = self.answer.prices.last().unwrap_or(today);
             let mut parts =
@@ -135,7 +136,8 @@ impl Page<'_> {
 
     /// What has to be read before a recommendation.
     fn doubts(&self, best: &Price) -> Vec<String> {
-        let (rate, mut all) = (self.case.clients().rate, Vec::new());
+        let rate = self.case.clients().rate;
+        let mut all = Vec::new();
         if !best.keeps_up {
             all.push(format!(
                 "This cluster does not keep up with {rate} writes a second; no time-out mends that."
@@ -357,7 +359,9 @@ impl Page<'_> {
 
     /// For machines.
     pub fn json(&self) -> Value {
-        let (answer, system, of) = (self.answer, self.case.system, |price| self.price_json(price));
+        let answer = self.answer;
+        let system = self.case.system;
+        let of = |price| self.price_json(price);
         let troubles = self.case.troubles();
         let troubles = troubles
             .iter()

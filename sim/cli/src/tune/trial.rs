@@ -207,8 +207,8 @@ impl Bench<'_> {
         let finished =
             study::answer(self.session, &file, self.jobs, self.stop)?.ok_or(Halt::Stopped)?;
         if finished.code != exit::OK {
-            let (program, file) =
-                (self.session.registry.program(), crate::quoted(&file.to_string_lossy()));
+            let program = self.session.registry.program();
+            let file = crate::quoted(&file.to_string_lossy());
             let text = format!("runs failed; to see which: {program} study {file}");
             return Err(Failure { code: finished.code, text }.into());
         }
@@ -218,7 +218,8 @@ impl Bench<'_> {
     /// Whether settings hold in the first so many seeds. It ends with the first test that says no, and tries
     /// the longest trouble first.
     pub fn holds(&self, case: &Case, timing: Timing, seeds: u64) -> Result<bool, Halt> {
-        let (mut tests, few) = (case.tests(), Bench { seeds: self.first(seeds), ..self.clone() });
+        let mut tests = case.tests();
+        let few = Bench { seeds: self.first(seeds), ..self.clone() };
         tests.retain(|test| !matches!(test, Test::Crash));
         tests.sort_by_key(
             |test| if let Test::Trouble(_, one) = test { Some(one.lasts) } else { None },
@@ -252,7 +253,8 @@ impl Bench<'_> {
         let tables = tests.iter().map(run).collect::<Result<Vec<_>, Halt>>()?;
         let summary = |cell: &Cell, column: Column| cell.summaries[column as usize].clone();
         let price = |(at, timing): (usize, &Timing)| {
-            let (calm, crash) = (&tables[0][at], &tables[1][at]);
+            let calm = &tables[0][at];
+            let crash = &tables[1][at];
             let met = |(test, cells): (&Test, &Vec<Cell>)| Met {
                 lost: if matches!(test, Test::Crash) { Vec::new() } else { self.lost(&cells[at]) },
                 seeds: cells[at].values[0].len(),

@@ -158,11 +158,14 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         _ => return Err(io::Error::new(io::ErrorKind::InvalidInput, "a pair has two hosts")),
     };
     let (file, log) = recover(&host).await?;
-    let (view, heard) = (log.last().map_or(0, |e| e[0]), host.clock().now());
+    let view = log.last().map_or(0, |e| e[0]);
+    let heard = host.clock().now();
     let state = State { file, log, view, primary: false, heard, link: None, shipped: None };
     let peers = host.net().listen(&me.peer_addr).await?;
     let clients = host.net().listen(&me.client_addr).await?;
-    let (me, peer, beat) = (me.id, peer.peer_addr.clone(), config.heartbeat);
+    let me = me.id;
+    let peer = peer.peer_addr.clone();
+    let beat = config.heartbeat;
     let node = Arc::new(Node { host: host.clone(), config, me, peer, state: Mutex::new(state) });
     host.thread("pair").spawn("from_peer", accept(node.clone(), peers));
     host.thread("pair").spawn("from_clients", accept(node.clone(), clients));

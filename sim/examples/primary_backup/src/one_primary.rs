@@ -32,7 +32,8 @@ impl Check for OnePrimary {
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
         let Some(PairEvent::Acked { view: now, index }) = fact.get() else { return Ok(()) };
         if *now < self.view {
-            let (old, new) = (view.name(fact.host), view.name(self.host));
+            let old = view.name(fact.host);
+            let new = view.name(self.host);
             let text = format!(
                 "{old} acknowledged {index} in view {now}; {new} has acknowledged in view {} already",
                 self.view

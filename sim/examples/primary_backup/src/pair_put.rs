@@ -56,7 +56,8 @@ impl Load for PairPut {
             let ops = (client.index..self.params.count).step_by(self.params.clients as usize);
             for op in ops.filter(|op| !client.skips(*op)) {
                 let mut rng = client.host.rng("load", op);
-                let (key, value) = (rng.below(self.params.keys), client.number << 32 | op);
+                let key = rng.below(self.params.keys);
+                let value = client.number << 32 | op;
                 asker.target = rng.below(client.members.all.len() as u64) as usize;
                 client.invoked(op, "put", &format!("k{key}"), value);
                 let until = client.host.clock().now() + self.params.within;

@@ -27,7 +27,8 @@ async fn whole(file: &File) -> Result<Vec<u8>, String> {
 }
 
 fn same(found: &[u8], expected: &[u8], what: &str) -> Outcome {
-    let (found_text, expected_text) = (found.escape_ascii(), expected.escape_ascii());
+    let found_text = found.escape_ascii();
+    let expected_text = expected.escape_ascii();
     ensure!(found == expected, "{what}: `{found_text}` instead of `{expected_text}`");
     Ok(())
 }
@@ -262,7 +263,8 @@ pub(super) async fn a_locked_file_has_one_opener(bench: Arc<dyn Bench>) -> Outco
 }
 
 pub(super) async fn a_common_lock_excludes_other_hosts(bench: Arc<dyn Bench>) -> Outcome {
-    let (near, far) = (bench.host("n1"), bench.host("n2"));
+    let near = bench.host("n1");
+    let far = bench.host("n2");
     let on_far = |name: &'static str| {
         let disk = far.disk();
         ask(&far, "lock", async move { Ok(try_lock(&disk, name).await?.is_some()) })
@@ -280,7 +282,8 @@ pub(super) async fn a_common_lock_excludes_other_hosts(bench: Arc<dyn Bench>) ->
 }
 
 pub(super) async fn a_lock_ends_with_its_boot(bench: Arc<dyn Bench>) -> Outcome {
-    let (near, far) = (bench.host("n1"), bench.host("n2"));
+    let near = bench.host("n1");
+    let far = bench.host("n2");
     let disk = far.disk();
     let locked = ask(&far, "lock", async move {
         // The handle is never dropped: only the end of the boot can end the lock.
@@ -315,7 +318,8 @@ pub(super) async fn a_volume_is_a_folder_like_any_other(bench: Arc<dyn Bench>) -
 
 pub(super) async fn a_part_of_a_node_sees_its_own_files(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
-    let (disk, part) = (host.disk(), host.below("parts/log/").disk());
+    let disk = host.disk();
+    let part = host.below("parts/log/").disk();
     let file = fresh(&part, "begun").await?;
     fresh(&disk, "begun").await?;
     file.append(CLASS, rope(&[b"a part's"])).await.said("append")?;

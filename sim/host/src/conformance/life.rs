@@ -34,9 +34,11 @@ impl Drop for Raises {
 
 pub(super) async fn tasks_can_be_joined(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
-    let (clock, thread) = (host.clock(), host.thread("main"));
+    let clock = host.clock();
+    let thread = host.thread("main");
     let done = Arc::new(AtomicBool::new(false));
-    let (flag, naps) = (done.clone(), host.clock());
+    let flag = done.clone();
+    let naps = host.clock();
     let task = thread.spawn("nap", async move {
         naps.sleep(ms(20)).await;
         flag.store(true, Ordering::SeqCst);
@@ -48,7 +50,8 @@ pub(super) async fn tasks_can_be_joined(bench: Arc<dyn Bench>) -> Outcome {
     ensure!(clock.within(PATIENCE, quick.join()).await.is_some(), "an ended task cannot be joined");
     // A handle may be dropped; its task lives on.
     let lives = Arc::new(AtomicBool::new(false));
-    let (flag, naps) = (lives.clone(), host.clock());
+    let flag = lives.clone();
+    let naps = host.clock();
     drop(host.thread("other").spawn("alone", async move {
         naps.sleep(ms(5)).await;
         flag.store(true, Ordering::SeqCst);
@@ -59,10 +62,14 @@ pub(super) async fn tasks_can_be_joined(bench: Arc<dyn Bench>) -> Outcome {
 
 pub(super) async fn tasks_can_be_cancelled(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
-    let (clock, thread) = (host.clock(), host.thread("main"));
+    let clock = host.clock();
+    let thread = host.thread("main");
     for head_start in [ms(0), ms(10)] {
-        let (dropped, woke) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
-        let (guard, flag, naps) = (Raises(dropped.clone()), woke.clone(), host.clock());
+        let dropped = Arc::new(AtomicBool::new(false));
+        let woke = Arc::new(AtomicBool::new(false));
+        let guard = Raises(dropped.clone());
+        let flag = woke.clone();
+        let naps = host.clock();
         let task = thread.spawn("sleeper", async move {
             let _guard = guard;
             naps.sleep(ms(60)).await;
@@ -97,10 +104,12 @@ pub(super) async fn random_streams_differ(bench: Arc<dyn Bench>) -> Outcome {
 }
 
 pub(super) async fn stopping_is_told_and_remembered(bench: Arc<dyn Bench>) -> Outcome {
-    let (near, far) = (bench.host("n1"), bench.host("n2"));
+    let near = bench.host("n1");
+    let far = bench.host("n2");
     let clock = near.clock();
     let told = Arc::new(AtomicBool::new(false));
-    let (flag, node) = (told.clone(), far.clone());
+    let flag = told.clone();
+    let node = far.clone();
     let first = ask(&far, "the first to wait for a stop", async move {
         node.stopping().await;
         flag.store(true, Ordering::SeqCst);
@@ -120,8 +129,11 @@ pub(super) async fn stopping_is_told_and_remembered(bench: Arc<dyn Bench>) -> Ou
 
 pub(super) async fn a_new_boot_keeps_the_disk_and_nothing_else(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
-    let (old, addr) = (bench.host("n2"), bench.addr("n2", 7000));
-    let (node, at, ticks) = (old.clone(), addr.clone(), Arc::new(AtomicU64::new(0)));
+    let old = bench.host("n2");
+    let addr = bench.addr("n2", 7000);
+    let node = old.clone();
+    let at = addr.clone();
+    let ticks = Arc::new(AtomicU64::new(0));
     let counter = ticks.clone();
     let set_up = ask(&old, "the first boot", async move {
         let file = node.disk().open("keep/wal", OpenMode::Fresh).await.said("open")?;
@@ -173,10 +185,12 @@ pub(super) async fn a_new_boot_keeps_the_disk_and_nothing_else(bench: Arc<dyn Be
 }
 
 pub(super) async fn a_panic_stays_in_its_host(bench: Arc<dyn Bench>) -> Outcome {
-    let (near, far) = (bench.host("n1"), bench.host("n2"));
+    let near = bench.host("n1");
+    let far = bench.host("n2");
     let clock = near.clock();
     let turns = Arc::new(AtomicU64::new(0));
-    let (counter, ticking) = (turns.clone(), near.clock());
+    let counter = turns.clone();
+    let ticking = near.clock();
     let witness = near.thread("other").spawn("witness", async move {
         loop {
             counter.fetch_add(1, Ordering::SeqCst);

@@ -9,7 +9,8 @@ use super::{Bench, Outcome, PATIENCE, Said, ask, ensure};
 const MB: u64 = 1_000_000;
 
 pub(super) async fn claims_count_and_go(bench: Arc<dyn Bench>) -> Outcome {
-    let (clock, memory) = (bench.host("n1").clock(), bench.host("n1").memory());
+    let clock = bench.host("n1").clock();
+    let memory = bench.host("n1").memory();
     let before = memory.used();
     let mut claim = memory.claim("table", MB).said("claim")?;
     let held = memory.used() - before;
@@ -30,7 +31,8 @@ pub(super) async fn claims_count_and_go(bench: Arc<dyn Bench>) -> Outcome {
 }
 
 pub(super) async fn a_collection_leaves_what_is_claimed(bench: Arc<dyn Bench>) -> Outcome {
-    let (clock, memory) = (bench.host("n1").clock(), bench.host("n1").memory());
+    let clock = bench.host("n1").clock();
+    let memory = bench.host("n1").memory();
     let before = memory.used();
     let kept = memory.claim("table", 5 * MB).said("claim")?;
     for n in 1..20 {

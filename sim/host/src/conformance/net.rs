@@ -33,9 +33,12 @@ where
     T: Send + 'static,
     F: Future<Output = Result<T, String>> + Send + 'static,
 {
-    let (far, addr) = (bench.host("n2"), bench.addr("n2", PORT));
+    let far = bench.host("n2");
+    let addr = bench.addr("n2", PORT);
     let (ready, listens) = oneshot::channel();
-    let (net, clock, at) = (far.net(), far.clock(), addr.clone());
+    let net = far.net();
+    let clock = far.clock();
+    let at = addr.clone();
     let reply = ask(&far, "the listening end", async move {
         let listener = net.listen(&at).await.said("listen")?;
         let _ = ready.send(());
@@ -217,7 +220,8 @@ pub(super) async fn a_dropped_recv_loses_nothing(bench: Arc<dyn Bench>) -> Outco
         Ok(())
     });
     let ((_tx, mut rx), clock, far) = sends.await?;
-    let (mut expected, deadline) = (0, clock.now() + PATIENCE);
+    let mut expected = 0;
+    let deadline = clock.now() + PATIENCE;
     loop {
         match clock.within(Duration::from_micros(50), rx.recv()).await {
             None => ensure!(clock.now() < deadline, "after frame {expected} nothing arrives"),
@@ -237,7 +241,9 @@ pub(super) async fn a_dropped_recv_loses_nothing(bench: Arc<dyn Bench>) -> Outco
 
 pub(super) async fn dialling_the_dead_ends_in_time(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
-    let (net, clock, limit) = (host.net(), host.clock(), Duration::from_millis(500));
+    let net = host.net();
+    let clock = host.clock();
+    let limit = Duration::from_millis(500);
     for addr in [bench.dead_addr(), bench.addr("n2", 7999)] {
         let dialled = clock.within(limit * 4, net.dial(&addr, limit, Style::Stream)).await;
         let Some(dialled) = dialled else {
@@ -255,8 +261,10 @@ pub(super) async fn dialling_the_dead_ends_in_time(bench: Arc<dyn Bench>) -> Out
 }
 
 pub(super) async fn an_address_has_one_listener(bench: Arc<dyn Bench>) -> Outcome {
-    let (host, addr) = (bench.host("n1"), bench.addr("n1", PORT));
-    let (net, clock) = (host.net(), host.clock());
+    let host = bench.host("n1");
+    let addr = bench.addr("n1", PORT);
+    let net = host.net();
+    let clock = host.clock();
     let first = net.listen(&addr).await.said("listen")?;
     let second = net.listen(&addr).await.map(drop).map_err(|why| why.kind());
     ensure!(second == Err(ErrorKind::AddrInUse), "a second listener: {second:?}");

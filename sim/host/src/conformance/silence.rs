@@ -20,7 +20,8 @@ async fn listen<T: Send + 'static, F: Future<Output = Result<T, String>> + Send 
     bench: &Arc<dyn Bench>,
     work: impl FnOnce(Listener) -> F + Send + 'static,
 ) -> Result<Reply<T>, String> {
-    let (far, addr) = (bench.host("n2"), bench.addr("n2", PORT));
+    let far = bench.host("n2");
+    let addr = bench.addr("n2", PORT);
     let (ready, listens) = oneshot::channel();
     let net = far.net();
     let reply = ask(&far, "the listening end", async move {
@@ -52,7 +53,8 @@ pub(super) async fn a_reset_before_it_is_accepted_keeps_nobody_waiting(
     })
     .await?;
     let host = bench.host("n1");
-    let (net, addr) = (host.net(), bench.addr("n2", PORT));
+    let net = host.net();
+    let addr = bench.addr("n2", PORT);
     for _ in 0..RESET {
         let conn = net.dial(&addr, PATIENCE, Style::Stream).await.said("dial")?;
         conn.split().0.abort();
@@ -80,7 +82,9 @@ pub(super) async fn a_cut_is_noticed_and_over_once_it_heals(bench: Arc<dyn Bench
     })
     .await?;
     let host = bench.host("n1");
-    let (net, clock, addr) = (host.net(), host.clock(), way.addr());
+    let net = host.net();
+    let clock = host.clock();
+    let addr = way.addr();
     let (mut tx, mut rx) = net.dial(&addr, PATIENCE, Style::Stream).await.said("dial")?.split();
     tx.give_up_after(BORNE);
     tx.send(CLASS, frame(1, 8)).await.said("send")?;

@@ -29,7 +29,8 @@ pub(super) async fn sleeps_are_never_early(bench: Arc<dyn Bench>) -> Outcome {
             "five sleeps of {span:?} lasted at least {best:?}"
         );
     }
-    let (mono, wall) = (clock.now(), clock.wall());
+    let mono = clock.now();
+    let wall = clock.wall();
     clock.sleep_until(mono).await;
     clock.sleep(ms(5)).await;
     ensure!(clock.wall() > wall, "the wall clock stands still");
@@ -41,9 +42,11 @@ pub(super) async fn sleeps_are_never_early(bench: Arc<dyn Bench>) -> Outcome {
 pub(super) async fn timers_go_by_the_time_awake(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
     for span in [ms(1), ms(30)] {
-        let (now, awake) = (clock.now(), clock.awake());
+        let now = clock.now();
+        let awake = clock.awake();
         clock.sleep(span).await;
-        let (awake, now) = (clock.awake().since(awake), clock.now().since(now));
+        let awake = clock.awake().since(awake);
+        let now = clock.now().since(now);
         ensure!(awake >= span, "a sleep of {span:?} lasted {awake:?} of the time awake");
         ensure!(awake <= now, "of {now:?} the machine was awake for {awake:?}");
     }
@@ -57,7 +60,8 @@ pub(super) async fn sleeps_end_in_order(bench: Arc<dyn Bench>) -> Outcome {
     let replies: Vec<_> = [75, 25, 125, 50, 100]
         .into_iter()
         .map(|delay| {
-            let (clock, order) = (host.clock(), order.clone());
+            let clock = host.clock();
+            let order = order.clone();
             ask(&host, "sleep", async move {
                 clock.sleep_until(start + ms(delay)).await;
                 order.lock().expect("no panic under the lock").push(delay);
@@ -134,8 +138,12 @@ struct Observer {
 
 impl Observer {
     fn start(host: &Host, thread: &Thread) -> Observer {
-        let (polls, over) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
-        let (seen, ends, own, clock) = (polls.clone(), over.clone(), thread.clone(), host.clock());
+        let polls = Arc::new(Mutex::new(Vec::new()));
+        let over = Arc::new(AtomicBool::new(false));
+        let seen = polls.clone();
+        let ends = over.clone();
+        let own = thread.clone();
+        let clock = host.clock();
         let task = thread.spawn("observe", async move {
             while !ends.load(Ordering::SeqCst) {
                 for _ in 0..3 {
@@ -175,9 +183,11 @@ async fn holding(
     thread: &Thread,
     work: impl Future<Output = (Mono, Mono)> + Send + 'static,
 ) -> Result<(Mono, Mono), String> {
-    let (clock, observer) = (host.clock(), Observer::start(host, thread));
+    let clock = host.clock();
+    let observer = Observer::start(host, thread);
     let span = Arc::new(Mutex::new(None));
-    let (told, naps) = (span.clone(), clock.clone());
+    let told = span.clone();
+    let naps = clock.clone();
     let holder = thread.spawn("hold", async move {
         naps.sleep(ms(20)).await;
         let held = work.await;
@@ -203,7 +213,8 @@ fn spin(clock: &Clock, until: Mono) -> Mono {
 pub(super) async fn a_held_thread_polls_nobody_else(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
     let thread = host.thread("held");
-    let (now, own) = (host.clock(), thread.clone());
+    let now = host.clock();
+    let own = thread.clone();
     let work = async move {
         let start = now.now();
         let work = Work { kind: HOLD_KIND, bytes: 0 };
@@ -218,11 +229,14 @@ pub(super) async fn a_held_thread_polls_nobody_else(bench: Arc<dyn Bench>) -> Ou
 
 pub(super) async fn a_blocked_thread_polls_nobody_else(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
-    let (clock, thread) = (host.clock(), host.thread("blocked"));
+    let clock = host.clock();
+    let thread = host.thread("blocked");
     let far = Observer::start(&host, &host.thread("other"));
-    let (node, own) = (host.clone(), thread.clone());
+    let node = host.clone();
+    let own = thread.clone();
     let work = async move {
-        let (clock, class) = (node.clock(), Class("conformance"));
+        let clock = node.clock();
+        let class = Class("conformance");
         let start = clock.now();
         let blocked = own.block(async {
             let file = node.disk().open("blocked", OpenMode::Fresh).await?;
@@ -248,7 +262,8 @@ pub(super) async fn a_blocked_thread_polls_nobody_else(bench: Arc<dyn Bench>) ->
 pub(super) async fn a_block_outlasts_a_run_in_it(bench: Arc<dyn Bench>) -> Outcome {
     let host = bench.host("n1");
     let thread = host.thread("blocked");
-    let (now, own) = (host.clock(), thread.clone());
+    let now = host.clock();
+    let own = thread.clone();
     let work = async move {
         let start = now.now();
         let end = own.block(async {

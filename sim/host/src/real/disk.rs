@@ -206,7 +206,8 @@ impl Files {
     ) -> Step {
         let Some(file) = self.file(id) else { return not_open() };
         let (answer, step) = answer();
-        let (folder, target) = (self.folder.clone(), file.clone());
+        let folder = self.folder.clone();
+        let target = file.clone();
         let job = move || {
             if !folder.over.load(Ordering::SeqCst) {
                 let _ = answer.send(work(&target).map_err(|why| at(&target.name, why)));
@@ -220,7 +221,8 @@ impl Files {
     fn sync(&self, id: FileId) -> Step {
         let Some(file) = self.file(id) else { return not_open() };
         let (answer, step) = answer();
-        let (folder, target) = (self.folder.clone(), file.clone());
+        let folder = self.folder.clone();
+        let target = file.clone();
         let job = move || {
             if !folder.over.load(Ordering::SeqCst) {
                 // Counted before it is answered: whoever was told finds it in the count.
@@ -394,7 +396,8 @@ impl Folder {
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let folders = from.strip_suffix('/').zip(to.strip_suffix('/'));
         let (from, to) = folders.unwrap_or((from, to));
-        let (old, new) = (self.resolve(from)?, self.resolve(to)?);
+        let old = self.resolve(from)?;
+        let new = self.resolve(to)?;
         fs::metadata(&old)?;
         self.make_parents(&new)?;
         fs::rename(&old, &new)?;

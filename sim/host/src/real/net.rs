@@ -182,7 +182,8 @@ impl Sockets {
             match listening.socket.accept().await {
                 Ok((stream, peer)) => {
                     if let Some(seat) = listening.room.stranger() {
-                        let (style, limits) = (Style::Stream, listening.limits);
+                        let style = Style::Stream;
+                        let limits = listening.limits;
                         let (done, conn) = self.adopt((stream, peer), style, limits, seat);
                         listening.room.took(&conn);
                         return Ok(done);

@@ -30,7 +30,8 @@ impl Queue {
     }
 
     fn go_on(self: &Arc<Queue>, io: &Handle) {
-        let (queue, next) = (self.clone(), io.clone());
+        let queue = self.clone();
+        let next = io.clone();
         drop(io.spawn_blocking(move || queue.run(&next)));
     }
 

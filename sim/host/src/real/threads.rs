@@ -121,7 +121,8 @@ impl Threads {
         let leaves = Leaves { tasks: self.tasks.clone(), id, _ended: ends };
         // In the table before it starts, since it may end before `spawn` returns.
         locked(&self.tasks).insert(id, Entry { abort: None, ended: Some(ended) });
-        let (panics, stop) = (self.panics.clone(), self.stop.clone());
+        let panics = self.panics.clone();
+        let stop = self.stop.clone();
         let running = runtime.spawn(async move {
             let _leaves = leaves;
             if let Some(message) = contained(task).await {

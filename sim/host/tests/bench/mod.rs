@@ -110,7 +110,8 @@ impl Bench for Shared {
         if self.0.reboots == Reboots::Pretended {
             return Box::pin(std::future::ready(self.host(name)));
         }
-        let (bench, name) = (self.0.clone(), name.to_string());
+        let bench = self.0.clone();
+        let name = name.to_string();
         let (tx, rx) = tokio_real::sync::oneshot::channel();
         // Ending a machine blocks, which a task must not do.
         std::thread::spawn(move || {

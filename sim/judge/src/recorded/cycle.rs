@@ -61,7 +61,8 @@ impl Graph {
 /// The arcs that lie on some cycle.
 fn cyclic(nodes: usize, mut arcs: Vec<Arc>) -> Vec<Arc> {
     let graph = Graph::of(nodes, arcs.iter().copied());
-    let (mut seen, mut finished) = (vec![false; nodes], Vec::with_capacity(nodes));
+    let mut seen = vec![false; nodes];
+    let mut finished = Vec::with_capacity(nodes);
     let mut path = Vec::new();
     for root in 0..nodes {
         if !std::mem::replace(&mut seen[root], true) {
@@ -78,7 +79,8 @@ fn cyclic(nodes: usize, mut arcs: Vec<Arc>) -> Vec<Arc> {
         }
     }
     let back = Graph::of(nodes, arcs.iter().map(|(from, to, edge)| (*to, *from, *edge)));
-    let (mut component, mut next) = (vec![usize::MAX; nodes], Vec::new());
+    let mut component = vec![usize::MAX; nodes];
+    let mut next = Vec::new();
     for root in finished.into_iter().rev() {
         next.push(root);
         while let Some(node) = next.pop() {
@@ -144,7 +146,8 @@ pub(crate) fn forbidden<'a>(
     let arcs = edges.iter().enumerate().map(|(i, edge)| (edge.from, edge.to, i));
     let arcs = cyclic(nodes, arcs.filter(|(from, to, _)| from != to).collect());
     let kind = |edge: usize| edges[edge].kind;
-    let (rw, any) = (|edge| kind(edge) == Kind::Rw, |_| true);
+    let rw = |edge| kind(edge) == Kind::Rw;
+    let any = |_| true;
     let mut found: Vec<(&'static str, Vec<Edge<'a>>)> = Vec::new();
     // Real time is called on only if nothing is wrong without it.
     for timed in [false, true] {

@@ -85,7 +85,8 @@ fn next(text: &str) -> (&str, &str) {
 /// The event that a line tells of, if it does.
 pub(crate) fn logged(line: &str) -> Option<Logged<'_>> {
     let number = |word: &str| word.parse::<i64>().is_ok();
-    let (mut before, mut rest) = (["", "", ""], line);
+    let mut before = ["", "", ""];
+    let mut rest = line;
     // No logger puts more words before it.
     for _ in 0..16 {
         let (word, after) = next(rest);

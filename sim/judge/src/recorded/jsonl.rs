@@ -71,7 +71,9 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
         }
         init => init.map_or(Datum::Absent, Datum::of),
     };
-    let (model, init, nil_reads_any) = (Some(model), Some(init), !nil_is_absent(&line)?);
+    let model = Some(model);
+    let init = Some(init);
+    let nil_reads_any = !nil_is_absent(&line)?;
     let options =
         Options { model, init, nil_reads_any, failed_cas_compared: false, ..options.clone() };
     Ok(Line::Judged(id(&line)?, recording.judge(&options)?))

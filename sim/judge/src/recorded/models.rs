@@ -20,13 +20,15 @@ use crate::datum::Datum;
 
 /// What is wrong with a history up to an event.
 pub(crate) fn check(case: &Case<'_>, last: i64) -> Result<Outcome, String> {
-    let (mut outcome, mut budget) = (Outcome::default(), case.options.budget);
+    let mut outcome = Outcome::default();
+    let mut budget = case.options.budget;
     let mut objects = case.objects(last)?;
     // A large one may use up the budget.
     objects.sort_by_key(Vec::len);
     let eventual = counter::eventual(case);
     for views in &objects {
-        let (budget, outcome) = (&mut budget, &mut outcome);
+        let budget = &mut budget;
+        let outcome = &mut outcome;
         match case.model {
             _ if case.durable() => durable::check(case, views, outcome),
             Model::Kv if case.ranges => map::ranges(case, views, budget, outcome),
@@ -48,7 +50,8 @@ pub(crate) fn check(case: &Case<'_>, last: i64) -> Result<Outcome, String> {
 /// Whether linearizability is checked, and a sentence on what is and what is not.
 pub(crate) fn promise(case: &Case<'_>) -> Result<(bool, String), String> {
     use Consistency::{Durable, Eventual, Linearizable};
-    let (model, level) = (case.model, case.options.consistency);
+    let model = case.model;
+    let level = case.options.consistency;
     let begun = case.init != Datum::Absent || !case.recording.inits.is_empty();
     let empty = matches!(
         model,

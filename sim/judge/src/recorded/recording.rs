@@ -158,7 +158,8 @@ impl Recording {
         };
         let open = self.open.get(&event.process).filter(|n| self.calls[**n].f == event.f);
         let Some(&n) = open else {
-            let (process, f) = (tame(&process, 24), tame(&event.f, 24));
+            let process = tame(&process, 24);
+            let f = tame(&event.f, 24);
             return match status {
                 Status::Unknown => Ok(()),
                 _ => Err(format!("process {process} ends a `{f}` that it has not invoked")),

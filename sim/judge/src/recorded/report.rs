@@ -167,7 +167,8 @@ impl Case<'_> {
     /// The first event with which something is wrong for good, and what.
     fn first(&self, mut found: Vec<Finding>) -> Result<(i64, Vec<Finding>), String> {
         // Up to `good` nothing is wrong; up to `bad`, what was found.
-        let (mut good, mut bad) = (0, self.recording.events() as i64);
+        let mut good = 0;
+        let mut bad = self.recording.events() as i64;
         let suspect = found.iter().map(|finding| finding.at).min().unwrap_or(bad);
         let mut suspects = [suspect, suspect - 1].into_iter();
         while good + 1 < bad {
@@ -202,7 +203,8 @@ impl Case<'_> {
         let mut lines = Vec::new();
         for (i, finding) in found.iter().enumerate().filter(|(i, f)| *i == 0 || !f.name.is_empty())
         {
-            let (name, op) = (finding.name, self.recording.calls[finding.op].name());
+            let name = finding.name;
+            let op = self.recording.calls[finding.op].name();
             let later = if i < early { "" } else { "later, " };
             let head =
                 if name.is_empty() { String::new() } else { format!("{later}{name} by {op}: ") };
@@ -237,7 +239,8 @@ impl Case<'_> {
         failing: &View<'_>,
         finding: &Finding,
     ) -> (Vec<Bar>, usize) {
-        let (call, ret) = (failing.op.call, failing.ret.unwrap_or(i64::MAX));
+        let call = failing.op.call;
+        let ret = failing.ret.unwrap_or(i64::MAX);
         let named = |view: &&View<'_>| finding.others.contains(&view.n);
         let counts = |view: &&View<'_>| {
             let compared = self.options.failed_cas_compared && view.f() == "cas";

@@ -60,7 +60,9 @@ impl<'a> View<'a> {
 
     /// As an operation of the crate's other checks, named by its place.
     pub(crate) fn asks<A>(&self, action: A) -> Op<A> {
-        let (call, ret, status) = (self.op.call, self.ret, self.status);
+        let call = self.op.call;
+        let ret = self.ret;
+        let status = self.status;
         Op { id: self.n.into(), client: None, action, call, ret, status }
     }
 

@@ -99,7 +99,8 @@ fn ask(shape: &Shape, rng: &mut Rng, n: u64) -> (&'static str, Vec<Value>) {
         }
         (most, _) => json!(rng.below(most)),
     };
-    let (a, b) = (value(0), value(1));
+    let a = value(0);
+    let b = value(1);
     let read = rng.chance(shape.reads);
     match shape.model {
         "kv" if read => ("get", vec![]),
@@ -151,7 +152,8 @@ pub fn history(shape: &Shape, rng: &mut Rng) -> Value {
             let fails = rng.chance(shape.fail);
             let op = &mut ops[going[at].op];
             let key = op["key"].as_str().unwrap()[1..].parse::<usize>().unwrap();
-            let (f, input) = (op["f"].clone(), op["in"].clone());
+            let f = op["f"].clone();
+            let input = op["in"].clone();
             if fails {
                 op["status"] = json!("fail");
             } else if rng.chance(90) || !rng.chance(shape.unknown) {

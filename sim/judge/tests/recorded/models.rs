@@ -150,7 +150,8 @@ fn watching_reads_a_history_a_few_times_over() {
 fn a_dequeue_without_an_answer_explains_one_value_that_is_gone() {
     let gone =
         |enqueues: &str| format!("{enqueues}; 1 invoke dequeue; 1 info dequeue; 0 do drain ->[]");
-    let (one, two) = (gone("0 do enqueue 1"), gone("0 do enqueue 1; 0 do enqueue 2"));
+    let one = gone("0 do enqueue 1");
+    let two = gone("0 do enqueue 1; 0 do enqueue 2");
     all(&at(Some(Consistency::Eventual)), &[(&one, "queue valid"), (&two, "queue violated lost")]);
 }
 

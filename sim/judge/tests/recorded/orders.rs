@@ -50,7 +50,8 @@ const MUTEX: Object = Object {
 };
 const REGISTERS: Object = Object {
     draw: |dice, fresh| {
-        let (from, to) = (dice.below(2), dice.below(2));
+        let from = dice.below(2);
+        let to = dice.below(2);
         Ask(
             "txn",
             format!("[[:read {from} nil] [:write {to} {}]]", fresh % 4),

@@ -44,11 +44,14 @@ pub fn history(
     lies: bool,
 ) -> (String, Vec<Done>) {
     let mut dice = Dice(seed);
-    let (mut text, mut done, mut states) = (String::new(), Vec::new(), vec![State::new()]);
+    let mut text = String::new();
+    let mut done = Vec::new();
+    let mut states = vec![State::new()];
     let mut open: BTreeMap<u64, (Ask, usize, Option<Option<String>>)> = BTreeMap::new();
     let mut asked = 0;
     while asked < count || !open.is_empty() {
-        let (process, now) = (dice.below(processes), text.len());
+        let process = dice.below(processes);
+        let now = text.len();
         let mut write =
             |kind: &str, f: &str, value: &str| text += &format!("{process} :{kind} :{f} {value}\n");
         match open.remove(&process) {
@@ -86,7 +89,8 @@ pub fn explained(object: Object, state: &State, left: &[&Done], timed: bool) -> 
     let first = left.iter().filter_map(|op| op.answer.as_ref().map(|(_, ret)| *ret)).min();
     let Some(first) = first else { return true };
     (0..left.len()).filter(|i| !timed || left[*i].call < first).any(|i| {
-        let (mut state, mut rest) = (state.clone(), left.to_vec());
+        let mut state = state.clone();
+        let mut rest = left.to_vec();
         let op = rest.remove(i);
         let answer = (object.apply)(&mut state, &op.ask);
         let fits = op.answer.as_ref().is_none_or(|(given, _)| Some(given) == answer.as_ref());

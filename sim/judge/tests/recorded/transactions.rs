@@ -111,7 +111,8 @@ const REGISTERS: Object = Object {
 fn what_some_order_explains_is_never_accused() {
     for (object, percent) in [(LISTS, 95), (REGISTERS, 50)] {
         for level in [Consistency::Serializable, Consistency::Linearizable] {
-            let (mut bad, mut caught) = (0, 0);
+            let mut bad = 0;
+            let mut caught = 0;
             for seed in 0..1_000 {
                 let (text, ops) = history(object, seed, (6, 3), true);
                 let timed = level == Consistency::Linearizable;

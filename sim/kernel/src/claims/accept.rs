@@ -155,7 +155,8 @@ pub fn judged(printed: &Printed, spread: &Spread) -> Standing {
 /// Whether measures go the way the report's figures go; both have one length.
 pub fn in_order(document: &[f64], measures: &[Spread]) -> Standing {
     let goes = |(figures, pair): (&[f64], &[Spread])| {
-        let (a, b) = (&pair[0], &pair[1]);
+        let a = &pair[0];
+        let b = &pair[1];
         let apart = !a.covers(b.p50) && !b.covers(a.p50);
         let way = a.p50.total_cmp(&b.p50);
         way == figures[0].total_cmp(&figures[1]) && (apart || way.is_eq())
@@ -259,8 +260,8 @@ mod tests {
 
     #[test]
     fn an_order_of_chance_is_none() {
-        let (few, more) =
-            (Spread { p5: 0.0, p50: 3.0, p95: 4.0 }, Spread { p5: 0.0, p50: 4.0, p95: 23.0 });
+        let few = Spread { p5: 0.0, p50: 3.0, p95: 4.0 };
+        let more = Spread { p5: 0.0, p50: 4.0, p95: 23.0 };
         assert_eq!(in_order(&[0.0, 10.0], &[few, more]), Standing::OrderBroken);
         let many = Spread { p5: 5.0, p50: 9.0, p95: 23.0 };
         assert_eq!(in_order(&[0.0, 10.0], &[few, many]), Standing::OrderHolds);

@@ -92,7 +92,8 @@ fn rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Problem>) 
     let mut seen: BTreeMap<String, &str> = BTreeMap::new();
     for row in all.iter().flat_map(|s| &s.claims.rows) {
         let mut complain = |text: String| {
-            let (place, key) = (row.place.clone(), "claim.row".to_string());
+            let place = row.place.clone();
+            let key = "claim.row".to_string();
             problems.push(Problem { place, key, text });
         };
         if let Some(other) = seen.insert(row.name(), &row.place) {
@@ -118,7 +119,8 @@ fn fits(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
         all.iter().flat_map(|s| &s.profile.constants).map(|c| (c.place.as_str(), c)).collect();
     for constant in constants.values() {
         for name in constant.fitted_on.iter().filter(|name| !names.contains(name)) {
-            let (place, key) = (constant.place.clone(), format!("profile.{}", constant.name));
+            let place = constant.place.clone();
+            let key = format!("profile.{}", constant.name);
             let text = unknown("row to be fitted on", name, names.iter().map(String::as_str));
             problems.push(Problem { place, key, text });
         }
@@ -134,7 +136,8 @@ fn fits(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
             }
             _ => continue,
         };
-        let (place, key) = (row.place.clone(), "claim.role".to_string());
+        let place = row.place.clone();
+        let key = "claim.role".to_string();
         problems.push(Problem { place, key, text: format!("`{}` {text}", row.name()) });
     }
 }

@@ -67,7 +67,8 @@ impl Layout {
         let placed = layout.rows();
         let mut problems = r.problems;
         for row in claimed.iter().filter(|row| !placed.contains(&row.row.as_str())) {
-            let (place, key) = (row.place.clone(), "claim.row".to_string());
+            let place = row.place.clone();
+            let key = "claim.row".to_string();
             let text = format!("`{}` has no place in {file}", row.row);
             problems.push(Problem { place, key, text });
         }
@@ -85,14 +86,16 @@ impl Layout {
 fn table(r: &mut Reader<'_>, i: usize, claimed: &[&Row]) -> Table {
     let at = format!("table.{i}");
     let heading = r.one(&at, "heading").unwrap_or_default();
-    let (columns, below) = (r.many(&at, "columns"), r.many(&at, "below"));
+    let columns = r.many(&at, "columns");
+    let below = r.many(&at, "below");
     let mut rows = Vec::new();
     for k in 0..r.doc.count(&format!("{at}.row")) {
         let row = format!("{at}.row.{k}");
         let cells = r.many(&row, "cells");
         let key = format!("{row}.cells");
         if cells.len() != columns.len() {
-            let (have, want) = (cells.len(), columns.len());
+            let have = cells.len();
+            let want = columns.len();
             r.problem(&key, format!("{have} cells for {want} columns"));
         }
         cells.iter().for_each(|cell| check(r, &key, cell, claimed));

@@ -24,12 +24,14 @@ const DEPTH_MAX: usize = 8;
 impl Library {
     /// The document with all that it takes from the one that it is like.
     pub(super) fn like(&self, doc: Doc, name_or_path: &str) -> Result<Doc, LoadError> {
-        let (mut layers, mut at) = (vec![doc], name_or_path.to_string());
+        let mut layers = vec![doc];
+        let mut at = name_or_path.to_string();
         while let Some(Item { value: Value::One(other), place }) =
             layers.last().and_then(|doc| doc.get("like")).cloned()
         {
             let refuse = |text| {
-                let (place, key) = (place.clone(), "like".to_string());
+                let place = place.clone();
+                let key = "like".to_string();
                 LoadError::Data(vec![Problem { place, key, text }])
             };
             if layers.len() > DEPTH_MAX {

@@ -55,7 +55,8 @@ impl Judge for Knows<'_> {
     /// Of lines that still know what they waited for.
     fn events(&mut self, case: &Case) -> Vec<(usize, When)> {
         let event = |line: &Fired| {
-            let (word, on) = (line.trigger.split_once(" #")?.0.to_string(), Some("n2".to_string()));
+            let word = line.trigger.split_once(" #")?.0.to_string();
+            let on = Some("n2".to_string());
             Some(When::Event { word, on, nth: 3, after: 1_234_567 })
         };
         let lines = case.plan.exact.iter().enumerate();
@@ -105,7 +106,8 @@ proptest! {
 
     #[test]
     fn whatever_the_budget_what_comes_out_fails(budget in 0usize..300) {
-        let (needs, ops) = (BTreeSet::from([3, 9]), BTreeSet::from([(5, 5), (0, 70)]));
+        let needs = BTreeSet::from([3, 9]);
+        let ops = BTreeSet::from([(5, 5), (0, 70)]);
         let fails = |case: &Case, asked: &BTreeSet<Op>| has(case, &needs) && ops.is_subset(asked);
         let mut judge = Knows { budget, ..Knows::new(&fails, 2) };
         let best = judge.shrinks((0..30).map(line).collect());
@@ -123,7 +125,8 @@ fn events_are_tried_while_a_line_still_knows_what_it_waited_for() {
     };
     let trigger = "synced #3 + 1.234 ms (on n2)".to_string();
     let best = Knows::new(&fails, 2).shrinks(vec![Fired { trigger, ..line(0) }]);
-    let (word, on) = ("synced".to_string(), Some("n2".to_string()));
+    let word = "synced".to_string();
+    let on = Some("n2".to_string());
     let when = When::Event { word, on, nth: 3, after: 0 };
     assert_eq!(best.case.plan.exact[0].when, Some(when), "an event, and then a rounder delay");
 }

@@ -92,7 +92,8 @@ impl Table {
             let unit = self.units[c.column]?;
             let needs = [Unit::Time, Unit::Bytes].contains(&unit) && column.per.is_none();
             let needs = needs.then_some(unit);
-            let (name, told) = (&column.name, column.unit(unit));
+            let name = &column.name;
+            let told = column.unit(unit);
             let wrong = c.unit != needs && !(c.unit.is_none() && c.bound == 0.0);
             wrong.then(|| format!("constraint `{}`: {name} is in {told}", c.text))
         })

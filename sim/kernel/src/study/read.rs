@@ -165,7 +165,8 @@ fn params(r: &mut Reader<'_>) -> Vec<Param> {
     for i in 0..r.doc.count("param") {
         let section = format!("param.{i}");
         let name = r.one(&section, "name").unwrap_or_default();
-        let (keys, values) = (r.many(&section, "keys"), r.many(&section, "values"));
+        let keys = r.many(&section, "keys");
+        let values = r.many(&section, "values");
         if name.is_empty() || name.contains(['=', '.', ' ']) {
             r.problem(&section, "a parameter needs a `name`, of one word without dots");
         }
@@ -221,7 +222,8 @@ fn columns(r: &mut Reader<'_>, registry: &Registry) -> Vec<Column> {
     for name in r.doc.children("measures") {
         let place = r.doc.get(&format!("measures.{name}")).map(|item| item.place.clone());
         let mut numbers = place.iter().flat_map(|p| p.rsplit(':')).map(|n| n.parse().unwrap_or(0));
-        let (column, line) = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
+        let column = numbers.next().unwrap_or(0);
+        let line = numbers.next().unwrap_or(0);
         written.push((line, column, name));
     }
     written.sort();
@@ -322,7 +324,8 @@ fn recommend(
         let key = format!("recommend.{name}");
         if text.0.is_empty() { None } else { column(r, &key, &text.0, columns) }
     };
-    let (price, gain) = (place(r, "price", &head.price), place(r, "gain", &head.gain));
+    let price = place(r, "price", &head.price);
+    let gain = place(r, "gain", &head.gain);
     if head.minimise.0.is_empty() {
         r.problem("recommend", "what is to be least is missing: `minimise = NAME`");
     }

@@ -113,7 +113,8 @@ pub fn removed(pairs: &[(f64, f64)]) -> Option<Estimate> {
     let value = share(a, b)?;
     let n = pairs.len();
     let shares = resampled(n, |draw| {
-        let (mut a, mut b) = (0.0, 0.0);
+        let mut a = 0.0;
+        let mut b = 0.0;
         for _ in 0..n {
             let pair = pairs[draw.index()];
             (a, b) = (a + pair.0, b + pair.1);

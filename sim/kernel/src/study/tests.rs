@@ -60,7 +60,8 @@ fn words(list: &[&[&str]]) -> Vec<Vec<String>> {
 #[test]
 fn a_grid_is_all_combinations_and_what_is_set_is_one_value() {
     let study = read(SOUND).unwrap();
-    let (low, high) = ("150ms..300ms", "1s..3s");
+    let low = "150ms..300ms";
+    let high = "1s..3s";
     let all = words(&[&["1KB", low], &["1KB", high], &["1MB", low], &["1MB", high]]);
     assert_eq!(study.cells(&[]), all);
     let fixed = [(1, "5s".to_string()), (1, "7s".to_string())];
@@ -121,8 +122,10 @@ fn table(study: &Study, outage: [[f64; 6]; 4], needless: [[f64; 6]; 4]) -> Table
 fn the_sentence_has_margin_price_and_gain() {
     let study = read(SOUND).unwrap();
     let low = [100.0, 110.0, 120.0, 130.0, 140.0, 150.0];
-    let (long, many) = (low.map(|v| v + 160.0), [9.0, 10.0, 11.0, 10.0, 9.0, 11.0]);
-    let (one, too_long) = ([1.0, 0.0, 1.0, 0.0, 1.0, 0.0], low.map(|v| v + 3_000.0));
+    let long = low.map(|v| v + 160.0);
+    let many = [9.0, 10.0, 11.0, 10.0, 9.0, 11.0];
+    let one = [1.0, 0.0, 1.0, 0.0, 1.0, 0.0];
+    let too_long = low.map(|v| v + 3_000.0);
     let table = table(&study, [low, long, low, too_long], [many, one, many, one]);
     let advice = table.advice(&study);
     assert_eq!(advice.len(), 2, "one for each payload");
@@ -175,7 +178,8 @@ fn what_seeds_cannot_tell_is_said() {
     let study = read(SOUND).unwrap();
     let low = [100.0, 110.0, 120.0, 130.0, 140.0, 150.0];
     let shifted = [101.0, 108.0, 121.0, 129.0, 142.0, 149.5];
-    let (none, rare) = ([0.0; 6], [0.0, 0.0, 0.0, 0.0, 0.0, 1.0]);
+    let none = [0.0; 6];
+    let rare = [0.0, 0.0, 0.0, 0.0, 0.0, 1.0];
     let table = table(&study, [low, shifted, low, low], [rare, none, none, none]);
     let advice = table.advice(&study);
     let told = "these seeds tell no difference to wait 150-300 ms (";
@@ -215,8 +219,10 @@ fn why_none_is_recommended_is_told_apart() {
 #[test]
 fn an_interval_beyond_a_bound_is_said() {
     let study = read(SOUND).unwrap();
-    let (sure, wide) = ([100.0; 6], [0.0, 3_600.0, 0.0, 3_600.0, 0.0, 3_600.0]);
-    let (few, many) = ([1.0; 6], [9.0; 6]);
+    let sure = [100.0; 6];
+    let wide = [0.0, 3_600.0, 0.0, 3_600.0, 0.0, 3_600.0];
+    let few = [1.0; 6];
+    let many = [9.0; 6];
     let advice = table(&study, [sure, wide, sure, sure], [many, few, few, many]).advice(&study);
     let told = "These seeds cannot tell that it keeps outage <= 2s: its outage is 1800 ms [";
     assert!(advice[0].text.contains(told), "{}", advice[0].text);

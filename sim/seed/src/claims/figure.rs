@@ -62,11 +62,14 @@ impl Figure {
         };
         let text = text.trim();
         if let Some(at) = GRADES.iter().position(|grade| *grade == text) {
-            let (digits, unit, dimension) = (at as u64 + 1, GRADE.to_string(), Dimension::Number);
+            let digits = at as u64 + 1;
+            let unit = GRADE.to_string();
+            let dimension = Dimension::Number;
             return Ok(Figure { digits, places: 0, unit, scale: 1, dimension });
         }
         let end = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
-        let (number, unit) = (&text[..end], text[end..].trim());
+        let number = &text[..end];
+        let unit = text[end..].trim();
         let (whole, part) = number.split_once('.').unwrap_or((number, ""));
         if whole.is_empty() || part.contains('.') || number.ends_with('.') || number.len() > 16 {
             return Err(wrong());

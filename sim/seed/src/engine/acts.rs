@@ -30,7 +30,8 @@ impl Engine {
             }
             PlanLine::Drawn(drawn) => {
                 let hosts = select(&mut control, &history, &drawn.on, there);
-                let (kind, params) = (drawn.kind.clone(), drawn.params.clone());
+                let kind = drawn.kind.clone();
+                let params = drawn.params.clone();
                 let names = hosts.iter().map(|h| control.name(*h)).collect();
                 let trigger = match (&drawn.when, there) {
                     (When::Event { .. }, Some(host)) => {
@@ -38,8 +39,11 @@ impl Engine {
                     }
                     _ => drawn.when.show(),
                 };
-                let (lasts, origin, survivors) = (drawn.lasts, drawn.origin, Vec::new());
-                let (hit, when) = (names, None);
+                let lasts = drawn.lasts;
+                let origin = drawn.origin;
+                let survivors = Vec::new();
+                let hit = names;
+                let when = None;
                 let fired =
                     Fired { kind, params, hosts: hit, at, trigger, lasts, survivors, origin, when };
                 (hosts, fired)
@@ -57,7 +61,8 @@ impl Engine {
         // All faults end with the load.
         control.until = if fired.lasts > 0 { until.min(fired.at + fired.lasts) } else { until };
         let text = fault.begin(&mut control, &hosts);
-        let (survivors, agains) = (control.survivors, control.agains);
+        let survivors = control.survivors;
+        let agains = control.agains;
         fired.survivors = named(&world, survivors);
         if fired.lasts > 0 {
             let at = fired.at + fired.lasts;
@@ -97,7 +102,8 @@ impl Engine {
             control.replay = Some(fired.survivors.clone());
         }
         fault.again(&mut control, hosts, number);
-        let (survivors, agains) = (control.survivors, control.agains);
+        let survivors = control.survivors;
+        let agains = control.agains;
         let survivors = named(&world, survivors);
         for (after, number) in agains {
             world.schedule(at + after, Due::FaultAgain { line, number });

@@ -104,7 +104,9 @@ impl Engine {
             }
             match when {
                 Some(When::Event { word, on, nth, after }) => {
-                    let (word, left, after) = (word.clone(), *nth, *after);
+                    let word = word.clone();
+                    let left = *nth;
+                    let after = *after;
                     let on = on.as_ref().and_then(|n| world.names.get(n).copied());
                     let trigger = Trigger { line, word, on, left, after };
                     match Moment::WORDS.contains(&trigger.word.as_str()) {

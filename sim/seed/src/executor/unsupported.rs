@@ -44,7 +44,8 @@ pub(super) fn disable_net_and_fs(runtime: &Runtime, shared: Shared) {
     runtime.add_simulator::<NetSim>();
     // Without these records `connect("n2:7000")` would return a lookup error, which nodes retry forever.
     runtime.block_on(async {
-        let (net, world) = (NetSim::current(), shared.world());
+        let net = NetSim::current();
+        let world = shared.world();
         for host in &world.hosts[..world.nodes] {
             net.add_dns_record(&host.name, Ipv4Addr::LOCALHOST.into());
         }

@@ -63,7 +63,8 @@ impl Control<'_> {
         let mut rng = self.stream("damage", host);
         let cause = Cause { line: self.line, shows: how.shows, counts: Counts::Damaged };
         for _ in 0..places {
-            let (mut at, seed) = (rng.below(total), rng.bits());
+            let mut at = rng.below(total);
+            let seed = rng.bits();
             let hit = found.iter().find(|(_, sectors)| {
                 let here = at < *sectors;
                 at -= if here { 0 } else { *sectors };

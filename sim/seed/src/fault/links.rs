@@ -31,7 +31,8 @@ impl Control<'_> {
     /// Breaks a share of the streams that `from` dialled to `to`: both ends see a reset at once, and what
     /// was under way is gone.
     pub fn reset_connections(&mut self, from: usize, to: usize, share: Ratio) {
-        let (draws, now) = (self.world.draws, self.now());
+        let draws = self.world.draws;
+        let now = self.now();
         let who = mix(self.key, self.world.link_identity(from, to));
         let draw = |number| draws.stream("connection_reset", who, mix(number, now));
         self.world.reset_connections((from, to), self.line, share, draw);

@@ -77,7 +77,8 @@ impl Extents {
     pub fn pieces(&self, from: u64, to: u64) -> impl Iterator<Item = (u64, Bytes)> + '_ {
         let start = self.map.range(..=from).next_back().map_or(from, |(at, _)| *at);
         self.map.range(start..to.max(start)).filter_map(move |(&at, part)| {
-            let (a, b) = (at.max(from), end_of(at, part).min(to));
+            let a = at.max(from);
+            let b = end_of(at, part).min(to);
             (a < b).then(|| (a, part.slice((a - at) as usize..(b - at) as usize)))
         })
     }

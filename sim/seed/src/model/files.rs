@@ -358,7 +358,8 @@ impl Files {
         let inode = self.inode_mut(file)?;
         let before = inode.stored();
         change(inode);
-        let (after, live) = (inode.stored(), inode.live());
+        let after = inode.stored();
+        let live = inode.live();
         if live {
             self.used = self.used - before + after;
         }

@@ -73,7 +73,8 @@ impl Latent {
 
     /// The part of it in `from..to`, if there is one.
     fn part(&self, from: u64, to: u64) -> Option<Latent> {
-        let (at, end) = (self.at.max(from), self.end().min(to));
+        let at = self.at.max(from);
+        let end = self.end().min(to);
         let held = match &self.held {
             Held::Unreadable => Held::Unreadable,
             Held::Bytes(cuttings) => Held::Bytes(clip(cuttings, at, end)),
@@ -85,7 +86,8 @@ impl Latent {
 /// The cuttings within `from..to`.
 pub(crate) fn clip(cuttings: &Cuttings, from: u64, to: u64) -> Cuttings {
     let one = |(at, part): &(u64, Bytes)| {
-        let (a, b) = ((*at).max(from), (at + part.len() as u64).min(to));
+        let a = (*at).max(from);
+        let b = (at + part.len() as u64).min(to);
         (a < b).then(|| (a, part.slice((a - at) as usize..(b - at) as usize)))
     };
     cuttings.iter().filter_map(one).collect()

@@ -174,7 +174,8 @@ impl Link {
 
     /// Losses in a row: at least `n` of them with the product of the loss rates at the first `n` attempts.
     fn losses(&self, now: Time, draw: u64) -> u32 {
-        let (mut bar, mut at): (u128, Time) = (1 << 64, now);
+        let mut bar: u128 = 1 << 64;
+        let mut at: Time = now;
         for n in 0..=MOST_LOSSES {
             let ppm = u128::from(self.loss_at(at).0.min(MILLION as u32));
             bar = bar * ppm / u128::from(MILLION);

@@ -169,7 +169,8 @@ impl Heap {
 
     /// The process has ended: what it held is gone, what was measured stays.
     pub fn clear(&mut self) {
-        let (peak, allocated) = (self.peak, self.allocated);
+        let peak = self.peak;
+        let allocated = self.allocated;
         *self = Heap { peak, allocated, ..Heap::new(self.law) };
     }
 
@@ -236,7 +237,8 @@ impl Heap {
         if self.law.collector == Collector::None {
             return;
         }
-        let (garbage, large) = (self.garbage(), self.large + self.dead_large);
+        let garbage = self.garbage();
+        let large = self.large + self.dead_large;
         let ns = self.law.full_pause(self.small + self.large, large);
         (self.young, self.old, self.dead_large) = (0, 0, 0);
         (self.since, self.generation) = (0, self.generation + 1);
@@ -325,7 +327,8 @@ impl Heap {
     fn collect_young(&mut self) {
         let garbage = std::mem::take(&mut self.young);
         self.generation += 1;
-        let (live, ns) = (self.live(), self.law.young_pause_ns);
+        let live = self.live();
+        let ns = self.law.young_pause_ns;
         self.told(Collection { full: false, live, garbage, ns });
     }
 
@@ -336,7 +339,8 @@ impl Heap {
     /// When the next full collection is due: at the share of the limit; and where the living leave little
     /// up to there, after half as much again, or when half of all room is used up.
     fn plan(&mut self) {
-        let (limit, live) = (self.law.heap_limit, self.live());
+        let limit = self.law.heap_limit;
+        let live = self.live();
         let share = u128::from(limit) * u128::from(self.law.collect_at.0) / u128::from(MILLION);
         let share = share as u64;
         let beyond = live + limit.saturating_sub(live).min(share) / 2;

@@ -211,7 +211,8 @@ impl<K: Ord + Copy> Share<K> {
         let Some(queue) = self.queues.get_mut(&key) else { return false };
         let Some(i) = queue.jobs.iter().position(|j| j.id == job) else { return false };
         queue.jobs.remove(i);
-        let (empty, server) = (queue.jobs.is_empty(), queue.server);
+        let empty = queue.jobs.is_empty();
+        let server = queue.server;
         match server {
             Some(server) if empty => {
                 queue.server = None;
@@ -330,7 +331,8 @@ impl<K: Ord + Copy> Share<K> {
 
     /// Slices that ended while nobody waited began anew each time.
     fn renew_slices(&mut self, now: Time) {
-        let (quantum, frozen) = (self.quantum, self.frozen > 0);
+        let quantum = self.quantum;
+        let frozen = self.frozen > 0;
         for running in self.servers.iter_mut().flatten() {
             let at = if frozen { running.since } else { now };
             if running.slice_end <= at {

@@ -18,7 +18,8 @@ proptest! {
         looks in prop::collection::vec(0u64..5_000, 0..5),
     ) {
         let mut clock = HostClock::new(origin, 0, 0);
-        let (mut now, mut last) = (0, clock.mono(0));
+        let mut now = 0;
+        let mut last = clock.mono(0);
         prop_assert_eq!(last, Mono(origin));
         for (dt, ppm) in drifts {
             for look in &looks {
@@ -61,7 +62,8 @@ proptest! {
         clock.set_drift(0, ppm);
         let never = clock.clone();
         clock.stop(before);
-        let (stood, wall) = (clock.mono(before), clock.wall(before));
+        let stood = clock.mono(before);
+        let wall = clock.wall(before);
         prop_assert_eq!(stood, never.mono(before));
         prop_assert_eq!((clock.mono(before + stands), clock.wall(before + stands)), (stood, wall));
         prop_assert_eq!(clock.true_time(Mono(stood.0 + ahead)), u64::MAX);
@@ -109,7 +111,8 @@ proptest! {
         at in 0u64..1 << 50, step in -(1i64 << 40)..1 << 40, offset in -999i64..999,
     ) {
         let mut clock = HostClock::new(1 << 33, 1 << 60, offset);
-        let (mono, wall) = (clock.mono(at), clock.wall(at));
+        let mono = clock.mono(at);
+        let wall = clock.wall(at);
         prop_assert_eq!(wall.0, ((1u64 << 60) + at).checked_add_signed(offset).unwrap());
         clock.step_wall(step);
         prop_assert_eq!(clock.mono(at), mono);

@@ -379,7 +379,8 @@ impl World {
             assert_eq!(self.files.dirty(file), naive.dirty());
             let all = self.files.read_at(file, 0, u64::MAX);
             assert_eq!(&all.to_bytes()[..], &zeroed(&now)[..]);
-            let (from, to) = (now.len() / 3, now.len() / 2);
+            let from = now.len() / 3;
+            let to = now.len() / 2;
             let part = self.files.read_at(file, from as u64, (to - from) as u64);
             assert_eq!(&part.to_bytes()[..], &zeroed(&now)[from..to]);
         }

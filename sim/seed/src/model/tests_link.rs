@@ -29,7 +29,8 @@ proptest! {
         bandwidth in prop_oneof![Just(0), 1u64..1 << 32], loss in 0u32..500_000, frames in frames(),
     ) {
         let mut link = Link::new(law(bandwidth, loss));
-        let (mut now, mut last) = (0, 0);
+        let mut now = 0;
+        let mut last = 0;
         for (dt, bytes, latency, lost) in frames {
             now += dt;
             let fate = link.transmit(now, bytes, latency, lost);
@@ -46,7 +47,9 @@ proptest! {
         late in 0u64..1 << 30, loss in 0u32..500_000, frames in frames(),
     ) {
         let mut link = Link::new(law(0, loss));
-        let (mut now, mut last, mut alone) = (0, 0, 0);
+        let mut now = 0;
+        let mut last = 0;
+        let mut alone = 0;
         for (dt, bytes, latency, lost) in frames {
             now += dt;
             let fate = link.transmit(now, bytes, latency, lost);

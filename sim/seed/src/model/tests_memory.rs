@@ -100,7 +100,9 @@ proptest! {
     ) {
         let law = law(collector);
         let mut heap = Heap::new(law);
-        let (mut ledger, mut allocated, mut freed) = (BTreeMap::new(), 0, 0);
+        let mut ledger = BTreeMap::new();
+        let mut allocated = 0;
+        let mut freed = 0;
         // Bytes that were claimed once and are no more, or never were.
         let mut dropped = 0;
         for act in &acts {
@@ -147,7 +149,8 @@ proptest! {
             let _ = carry_out(&mut heap, &mut ledger, act);
         }
         heap.take_collection();
-        let (live, garbage) = (heap.live(), heap.garbage());
+        let live = heap.live();
+        let garbage = heap.garbage();
         heap.collect();
         let collection = heap.take_collection().expect("a collection");
         prop_assert_eq!((collection.live, collection.garbage, collection.full), (live, garbage, true));

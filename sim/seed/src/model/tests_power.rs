@@ -24,7 +24,8 @@ proptest! {
     fn a_record_reproduces_the_loss(
         ops in prop::collection::vec(op(), 0..50), seed in any::<u64>(),
     ) {
-        let (mut drawn, mut replayed) = (World::play(&ops), World::play(&ops));
+        let mut drawn = World::play(&ops);
+        let mut replayed = World::play(&ops);
         let record = drawn.power_loss(seed);
         let again = replayed.files.power_loss_exact(&record, None);
         prop_assert_eq!(again, record);
@@ -53,7 +54,9 @@ proptest! {
         let mut files = Files::new(Size(1 << 30));
         let file = files.open("log", OpenMode::Fresh).unwrap();
         files.sync_dir();
-        let (mut all, mut ends, mut durable) = (Vec::new(), vec![0], 0);
+        let mut all = Vec::new();
+        let mut ends = vec![0];
+        let mut durable = 0;
         for (n, len) in records.iter().enumerate() {
             let bytes: Vec<u8> = (0..*len).map(|i| (n as u64 * 31 + i) as u8).collect();
             all.extend_from_slice(&bytes);

@@ -188,7 +188,8 @@ proptest! {
             share.submit(0, *key, job as u64, *demand);
             sums[*key as usize] += demand;
         }
-        let (k, total) = (u64::from(servers), sums.iter().sum::<u64>());
+        let k = u64::from(servers);
+        let total = sums.iter().sum::<u64>();
         let longest = sums.iter().copied().max().unwrap();
         let mut end = 0;
         while let Some(at) = share.next() {
@@ -281,7 +282,9 @@ proptest! {
         let mut share = Share::new(2, QUANTUM);
         let mut story = Story::default();
         share.submit(0, 0, 7, demand);
-        let (mut at, mut speed, mut work) = (0u64, 1_000_000u32, 0u128);
+        let mut at = 0u64;
+        let mut speed = 1_000_000u32;
+        let mut work = 0u128;
         let all = u128::from(demand) * 1_000_000;
         for (dt, next) in speeds {
             if work + u128::from(dt) * u128::from(speed) >= all {

@@ -100,8 +100,8 @@ mod tests {
                 } else {
                     tolerance.admits_damage(host)
                 };
-                let (mine, budget) =
-                    (&mut admitted[usize::from(forgetting)], [damages, forgets][usize::from(forgetting)]);
+                let mine = &mut admitted[usize::from(forgetting)];
+                let budget = [damages, forgets][usize::from(forgetting)];
                 prop_assert!(asked || !mine.contains(&host), "admitted once, admitted for good");
                 prop_assert!(asked || mine.len() == budget, "refused although there was room");
                 if asked {

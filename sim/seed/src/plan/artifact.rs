@@ -138,7 +138,8 @@ impl Fired {
         match &self.when {
             Some(When::Event { word, on, nth, after }) => {
                 let on = on.as_ref().map_or(String::new(), |on| format!("on = {}, ", quote(on)));
-                let (word, after) = (quote(word), time(*after));
+                let word = quote(word);
+                let after = time(*after);
                 let _ = writeln!(
                     out,
                     "when = {{ event = {word}, {on}nth = {nth}, after = \"{after}\" }}"
@@ -224,8 +225,10 @@ fn read_expect(reader: &mut Reader<'_>) -> Option<Expect> {
         return None;
     }
     let mut word = |name: &str| reader.one("expect", name);
-    let (check, class) = (word("check").unwrap_or_default(), word("class").unwrap_or_default());
-    let (weave, digest) = (word("weave"), word("digest").unwrap_or_default());
+    let check = word("check").unwrap_or_default();
+    let class = word("class").unwrap_or_default();
+    let weave = word("weave");
+    let digest = word("digest").unwrap_or_default();
     if check.is_empty() {
         reader.problem("expect", "a kept plan names the `check` that is violated");
     }
@@ -309,10 +312,13 @@ fn read_fired(
         }
     }
     reader.expect(section, "survivors");
-    let (at, lasts) = (nanos(head.at), nanos(head.lasts));
-    let (kind, trigger) = (head.kind.0, head.trigger.0);
+    let at = nanos(head.at);
+    let lasts = nanos(head.lasts);
+    let kind = head.kind.0;
+    let trigger = head.trigger.0;
     let origin = head.draws.0.split_once('.').and_then(|(line, n)| {
-        let (line, n) = (line.parse::<u32>().ok()?, n.parse::<u32>().ok()?);
+        let line = line.parse::<u32>().ok()?;
+        let n = n.parse::<u32>().ok()?;
         Some((u64::from(line), u64::from(n)))
     });
     let Some(origin) = origin else {

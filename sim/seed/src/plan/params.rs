@@ -156,7 +156,8 @@ mod tests {
     proptest! {
         #[test]
         fn what_is_drawn_lies_between_the_ends(key: u8, a in 0u64..1_000_000, b in 0u64..1_000_000) {
-            let (low, high) = (a.min(b), a.max(b));
+            let low = a.min(b);
+            let high = a.max(b);
             for (read, show) in KINDS {
                 let text = draw(&mut rng(key), &format!("{}..{}", show(low), show(high)));
                 let value = read(&text).expect("a single value");

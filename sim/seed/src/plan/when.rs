@@ -37,7 +37,8 @@ impl WhenSpec {
             for (name, default) in [("event", ""), ("on", ""), ("nth", "1"), ("after", "0ns")] {
                 let key = format!("{path}.{name}");
                 if reader.doc.get(&key).is_none() && !default.is_empty() {
-                    let (value, origin) = (default.to_string(), "default".to_string());
+                    let value = default.to_string();
+                    let origin = "default".to_string();
                     reader.effective.push(Effective { key, value, origin });
                 } else {
                     reader.note(&key);

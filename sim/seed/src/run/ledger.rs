@@ -90,7 +90,8 @@ fn in_vain(
         let mut names: Vec<&str> =
             spared.iter().map(|(host, _)| world.hosts[**host].name.as_str()).collect();
         names.dedup();
-        let (names, budget) = (names.join(", "), world.tolerance.show(**budget));
+        let names = names.join(", ");
+        let budget = world.tolerance.show(**budget);
         (Why::Spared, format!("[tolerates] spares {names} ({budget})"))
     } else if report.down.contains(&line) {
         let were = if fired.hosts.len() == 1 { "was" } else { "were" };

@@ -15,7 +15,8 @@ pub type Table = (&'static str, Vec<Field>);
 
 fn keys(own: Vec<Field>, more: &[(&'static str, &'static str, &'static str)]) -> Vec<Field> {
     let one = |(name, kind, about): &(&'static str, &'static str, &'static str)| {
-        let (default, allowed) = ("", "");
+        let default = "";
+        let allowed = "";
         Field { name, about, kind, default, allowed }
     };
     own.into_iter().chain(more.iter().map(one)).collect()

@@ -17,7 +17,8 @@ pub(super) fn read(
     registry: &Registry,
     hosts: u64,
 ) -> (Vec<Arc<dyn Workload>>, bool) {
-    let (mut out, mut dated) = (Vec::<Arc<dyn Workload>>::new(), false);
+    let mut out = Vec::<Arc<dyn Workload>>::new();
+    let mut dated = false;
     let count = r.doc.count("workload");
     if count == 0 {
         r.problem("workload", "a scenario needs at least one [[workload]]");

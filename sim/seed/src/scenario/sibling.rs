@@ -26,7 +26,8 @@ pub fn differences(a: &Scenario, b: &Scenario) -> Vec<Difference> {
     let values = |s: &Scenario| -> BTreeMap<String, String> {
         s.effective.iter().map(|e| (e.key.clone(), e.value.clone())).collect()
     };
-    let (here, there) = (values(a), values(b));
+    let here = values(a);
+    let there = values(b);
     let machine = here.get("profile") != there.get("profile");
     let about =
         |key: &str| ABOUT.iter().any(|a| key == *a || (a.ends_with('.') && key.starts_with(a)));
@@ -37,7 +38,8 @@ pub fn differences(a: &Scenario, b: &Scenario) -> Vec<Difference> {
     keys.dedup();
     keys.retain(|key| here.get(*key) != there.get(*key));
     let difference = |key: &String| {
-        let (here, there) = (here.get(key).cloned(), there.get(key).cloned());
+        let here = here.get(key).cloned();
+        let there = there.get(key).cloned();
         Difference { key: key.clone(), here, there }
     };
     keys.into_iter().map(difference).collect()

@@ -36,7 +36,8 @@ impl Bench for SimBench {
     }
 
     fn reboot(&self, name: &str) -> BoxFuture<Host> {
-        let (name, hosts) = (name.to_string(), self.hosts.clone());
+        let name = name.to_string();
+        let hosts = self.hosts.clone();
         Box::pin(async move {
             hosts.lock().unwrap().remove(&name);
             act(|world| reboot(world, Self::number(&name)));
@@ -81,9 +82,11 @@ impl Way for SimWay {
 
 fn check(case: &'static Case, seed: u64) -> Result<(), String> {
     let answer: Arc<Mutex<Option<Result<(), String>>>> = Arc::default();
-    let (hosts, told): (Hosts, _) = (Arc::default(), answer.clone());
+    let hosts: Hosts = Arc::default();
+    let told = answer.clone();
     let node = move |host: Host, _| {
-        let (hosts, told) = (hosts.clone(), told.clone());
+        let hosts = hosts.clone();
+        let told = told.clone();
         async move {
             madsim::plugin::simulator::<Plugin>().shared.world().tolerates_panics = true;
             let first = host.name() == "n1" && !hosts.lock().unwrap().contains_key("n1");

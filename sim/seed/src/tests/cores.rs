@@ -21,7 +21,8 @@ fn done(constants: &str, after_5: fn(&mut World), after_50: fn(&mut World)) -> V
             clock.sleep(Duration::from_nanos(left))
         };
         sleep_until(BEGIN_NS).await;
-        let (thread, name) = (host.thread("works"), host.name().to_string());
+        let thread = host.thread("works");
+        let name = host.name().to_string();
         let own = thread.clone();
         drop(thread.spawn("works", async move {
             own.run(Work { kind: "conformance_hold", bytes: 0 }, || ()).await;

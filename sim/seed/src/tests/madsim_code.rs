@@ -108,7 +108,8 @@ fn tasks_die_with_their_host_even_if_it_is_paused() {
         let ticks = told(("1s", 2, seed, ""), move |host, told| async move {
             let boot = act(|world| world.hosts[1].boot);
             if host.name() == "n2" {
-                let (in_task, _in_root) = (SpawnOnDrop(told.clone()), SpawnOnDrop(told.clone()));
+                let in_task = SpawnOnDrop(told.clone());
+                let _in_root = SpawnOnDrop(told.clone());
                 tick(format!("boot {boot}"), told);
                 spawn(async move {
                     let _in_task = in_task;
@@ -238,7 +239,9 @@ fn the_seed_alone_decides_random_numbers_task_order_and_select() {
             pending().await
         })
     };
-    let (first, other, again) = (choices(1), choices(2), choices(1));
+    let first = choices(1);
+    let other = choices(2);
+    let again = choices(1);
     assert_eq!((first.len(), &first), (30, &again));
     assert_ne!(first, other);
 }

@@ -51,6 +51,7 @@ fn a_lost_reset_is_sent_again() {
         std::future::pending().await
     });
     let took = *took.first().expect("the sender was told");
-    let (least, most) = (Duration::from_millis(100), Duration::from_millis(150));
+    let least = Duration::from_millis(100);
+    let most = Duration::from_millis(150);
     assert!(took >= least && took <= most, "{took:?}");
 }

@@ -108,7 +108,8 @@ fn setting(world: &mut World) -> Setting {
     let now = world.now();
     let reads_finely = world.read_mono(0) == world.hosts[0].clock.mono(now);
     let link = &world.links.links[world.links.index(0, 1)];
-    let (host, now) = (&world.hosts[0], world.now());
+    let host = &world.hosts[0];
+    let now = world.now();
     Setting {
         link: (link.extra_latency_ns, link.loss_at(now), link.bandwidth),
         silent: (
@@ -135,7 +136,8 @@ fn setting(world: &mut World) -> Setting {
 /// models were set to before, in the middle and after.
 fn settings(acts: Vec<Act>, order: Vec<usize>) -> Vec<Setting> {
     told(("500ms", 2, 1, ""), move |host: Host, told| {
-        let (acts, order) = (acts.clone(), order.clone());
+        let acts = acts.clone();
+        let order = order.clone();
         async move {
             let shared = *madsim::plugin::simulator::<Plugin>().shared;
             if host.name() == "n1" {

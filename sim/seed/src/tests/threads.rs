@@ -27,7 +27,8 @@ where
 {
     let boots = Arc::new(Mutex::new(0));
     told(("500ms", 1, 1, ""), move |host: Host, told| {
-        let (blocks, boots) = (blocks.clone(), boots.clone());
+        let blocks = blocks.clone();
+        let boots = boots.clone();
         async move {
             let boot = {
                 let mut boots = boots.lock().unwrap();
@@ -64,7 +65,8 @@ fn a_blocked_thread_is_free_again_when_the_future_is_dropped() {
 #[test]
 fn a_blocked_thread_is_free_again_when_the_task_is_cancelled() {
     let polls = polls_beside(|host, _| async move {
-        let (thread, clock) = (host.thread("t"), host.clock());
+        let thread = host.thread("t");
+        let clock = host.clock();
         let own = thread.clone();
         clock.sleep(ms(10)).await;
         let task = thread.spawn("cancelled", async move {
@@ -112,7 +114,8 @@ fn work_that_was_given_up_inside_a_block_does_not_go_on() {
     polls_beside(move |host, _| {
         let told = told.clone();
         async move {
-            let (thread, clock) = (host.thread("t"), host.clock());
+            let thread = host.thread("t");
+            let clock = host.clock();
             let work = Work { kind: "conformance_hold", bytes: 0 };
             let span = thread.block(async {
                 assert!(clock.within(ms(5), thread.run(work, || ())).await.is_none());

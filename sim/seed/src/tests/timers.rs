@@ -38,7 +38,8 @@ fn only_another_thread_has_to_wake() {
         for thread in ["main", "other"] {
             let due = host.clock().now() + Duration::from_millis(10);
             host.clock().sleep_until(due).await;
-            let (clock, told) = (host.clock(), told.clone());
+            let clock = host.clock();
+            let told = told.clone();
             let begins =
                 async move { told.lock().unwrap().push(clock.now().since(due).as_millis()) };
             host.thread(thread).spawn("begins", begins).join().await;

@@ -48,7 +48,8 @@ fn files_on_different_lanes_are_synced_side_by_side() {
         let constants = constant("disk_lanes", lanes) + &constant("disk_sync", "p0 5ms, p100 5ms");
         both(["a", "b"], 8, &constants).as_nanos()
     };
-    let (one, two) = (on("1"), on("2"));
+    let one = on("1");
+    let two = on("2");
     assert!((10_000_000..11_000_000).contains(&one), "{one}");
     assert!((5_000_000..5_600_000).contains(&two), "{two}");
 }

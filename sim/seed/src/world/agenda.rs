@@ -170,7 +170,8 @@ mod tests {
             things in prop::collection::vec((0u64..6, any::<bool>()), 0..40),
             dropped in any::<bool>(),
         ) {
-            let (mut agenda, mut expected) = (Agenda::default(), Vec::new());
+            let mut agenda = Agenda::default();
+            let mut expected = Vec::new();
             for (line, (at, fires)) in things.into_iter().enumerate() {
                 agenda.push(at, if fires { Due::Fire { line, there: None } } else { Due::Cpu(line) });
                 expected.extend((!(fires && dropped)).then_some((at, fires, line)));

@@ -28,7 +28,9 @@ impl World {
                 if e.broken.is_some() || e.style == Style::Datagram && e.queue.is_empty() {
                     if e.broken.is_none() {
                         let peer = e.peer;
-                        let (from, to, last) = (e.host, e.peer_host, e.last_arrival);
+                        let from = e.host;
+                        let to = e.peer_host;
+                        let last = e.last_arrival;
                         let at = (self.now() + self.latency(from, to)).max(last);
                         self.schedule(at, Due::Arrive { end: peer, item: Item::Fin });
                     }
@@ -66,7 +68,10 @@ impl World {
     /// Tells the other end that this one is no more. What left before still arrives before.
     pub(super) fn send_reset(&mut self, end: usize) {
         let e = &self.net.ends[end];
-        let (peer, from, to, last) = (e.peer, e.host, e.peer_host, e.last_arrival);
+        let peer = e.peer;
+        let from = e.host;
+        let to = e.peer_host;
+        let last = e.last_arrival;
         if !self.is_carried(end) {
             return;
         }

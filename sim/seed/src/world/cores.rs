@@ -30,21 +30,25 @@ impl World {
 
     /// A thread has something to do that takes so long.
     pub(super) fn submit_work(&mut self, host: usize, thread: u32, ticket: Ticket, demand: u64) {
-        let (now, at) = (self.now(), self.cores_of(host));
+        let now = self.now();
+        let at = self.cores_of(host);
         self.hosts[at].cpu.submit(now, key(host, thread), ticket, demand);
         self.pump_cpu(at);
     }
 
     /// Nobody waits for this work any more.
     pub(super) fn drop_cpu_job(&mut self, host: usize, thread: u32, ticket: Ticket) {
-        let (now, at) = (self.now(), self.cores_of(host));
+        let now = self.now();
+        let at = self.cores_of(host);
         self.hosts[at].cpu.drop_job(now, key(host, thread), ticket);
         self.pump_cpu(at);
     }
 
     /// Nobody waits for anything that the thread has to do.
     pub(super) fn drop_work(&mut self, host: usize, thread: u32) {
-        let (now, at, key) = (self.now(), self.cores_of(host), key(host, thread));
+        let now = self.now();
+        let at = self.cores_of(host);
+        let key = key(host, thread);
         match self.shares_cores() {
             // Its process may stand still, and goes on doing so.
             true => self.hosts[at].cpu.clear(now, key),
@@ -54,7 +58,8 @@ impl World {
 
     /// The process has ended.
     pub(super) fn leave_cores(&mut self, host: usize) {
-        let (now, at) = (self.now(), self.cores_of(host));
+        let now = self.now();
+        let at = self.cores_of(host);
         self.hosts[at].cpu.drop_keys(now, |one| one >> THREAD_BITS == host as u32);
         if self.shares_cores() {
             self.pump_cpu(at);

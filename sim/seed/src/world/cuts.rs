@@ -104,7 +104,8 @@ impl World {
     pub(super) fn park(&mut self, end: usize, item: Item) {
         self.show_step(&item, Step::Held);
         let e = &self.net.ends[end];
-        let (from, to) = (e.host, e.peer_host);
+        let from = e.host;
+        let to = e.peer_host;
         self.book_silence(from, to, None);
         self.queue_bytes += item.bytes();
         let key = self.links.index(from, to);
@@ -114,7 +115,8 @@ impl World {
     /// The link keeps the reset that this end sends.
     pub(super) fn park_reset(&mut self, end: usize) {
         let e = &self.net.ends[end];
-        let (peer, key) = (e.peer, self.links.index(e.host, e.peer_host));
+        let peer = e.peer;
+        let key = self.links.index(e.host, e.peer_host);
         self.links.parked[key].push_back(Parked::Reset(peer));
     }
 

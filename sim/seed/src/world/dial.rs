@@ -161,7 +161,8 @@ impl World {
 
     fn syn_ack(&mut self, ticket: Ticket, end: usize, attempt: u32) {
         let now = self.now();
-        let (to, from) = (self.net.ends[end].host, self.net.ends[end].peer_host);
+        let to = self.net.ends[end].host;
+        let from = self.net.ends[end].peer_host;
         let (delay, attempt) = if self.passes(from, to) {
             (self.latency(from, to), 0)
         } else {

@@ -27,14 +27,16 @@ impl World {
     /// A stream was dialled: whether it may have a ghost, its two hosts and its number decide.
     pub(super) fn may_echo(&mut self, end: usize, port: Port) {
         let e = &self.net.ends[end];
-        let (key, number) = (self.links.index(e.host, e.peer_host), e.number);
+        let key = self.links.index(e.host, e.peer_host);
+        let number = e.number;
         let who = self.link_identity(e.host, e.peer_host);
         for trick in self.links.tricks[key].all().collect::<Vec<_>>() {
             let What::Duplicate { share, within_ns } = trick.what else { continue };
             let mut rng = self.draws.stream("frames_duplicated", mix(trick.key, who), number);
             if rng.chance(share.0) && self.net.ends[end].echo.is_none() {
                 let after = 1 + rng.below(within_ns.max(1));
-                let (line, frames) = (trick.line, Vec::new());
+                let line = trick.line;
+                let frames = Vec::new();
                 let echo = Echo { port, frames, line, after, due: false };
                 self.net.ends[end].echo = Some(Box::new(echo));
             }
@@ -51,7 +53,8 @@ impl World {
         let now = self.now();
         let Some(echo) = &mut self.net.ends[end].echo else { return };
         if !std::mem::replace(&mut echo.due, true) {
-            let (at, line) = (now + echo.after, echo.line);
+            let at = now + echo.after;
+            let line = echo.line;
             self.schedule(at, Due::Echo { end, line });
         }
     }
@@ -68,7 +71,8 @@ impl World {
     /// The ghost comes, if somebody hears it and its fault is not over.
     pub(crate) fn echo(&mut self, end: usize, line: usize) {
         let e = &mut self.net.ends[end];
-        let (from, to) = (e.host, e.peer_host);
+        let from = e.host;
+        let to = e.peer_host;
         let Some(echo) = e.echo.take() else { return };
         let lasts = self.links.tricks[self.links.index(from, to)].has(line);
         let heard = self.hosts[to].live && self.net.listeners.contains_key(&(to, echo.port));

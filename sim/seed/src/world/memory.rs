@@ -113,7 +113,8 @@ impl World {
         let machine = &mut self.hosts[host];
         let Some(under_way) = &mut machine.collecting else { return };
         under_way.until += now - since;
-        let (until, boot) = (under_way.until, machine.boot);
+        let until = under_way.until;
+        let boot = machine.boot;
         self.schedule(until, Due::Collected { host, boot });
     }
 

@@ -224,7 +224,8 @@ impl World {
 
     /// One way's latency now, for messages of the kernels themselves.
     pub(super) fn latency(&mut self, from: usize, to: usize) -> Time {
-        let (now, key) = (self.now(), self.links.index(from, to));
+        let now = self.now();
+        let key = self.links.index(from, to);
         let who = self.link_identity(from, to);
         let draw = self.links.weather[key].draw(&self.draws, "link", who, now);
         let link = &self.links.links[key];
@@ -247,7 +248,8 @@ impl World {
     pub(super) fn book_silence(&mut self, from: usize, to: usize, end: Option<usize>) {
         let key = self.links.index(from, to);
         let forgotten = end.and_then(|end| self.net.ends[end].forgotten.latest());
-        let (cut, held) = (self.links.cuts[key].latest(), self.links.holds[key].latest());
+        let cut = self.links.cuts[key].latest();
+        let held = self.links.holds[key].latest();
         if let Some(line) = cut.or(forgotten).or(held) {
             self.effects[line] += 1;
         }
@@ -317,7 +319,8 @@ impl World {
     }
 
     pub(super) fn send_datagram(&mut self, end: usize, item: Item) {
-        let (from, to) = (self.net.ends[end].host, self.net.ends[end].peer_host);
+        let from = self.net.ends[end].host;
+        let to = self.net.ends[end].peer_host;
         if !self.is_carried(end) {
             self.show_step(&item, Step::Lost("the link was cut, or the host had no power"));
             return self.book_silence(from, to, Some(end));
@@ -325,7 +328,8 @@ impl World {
         if self.links.is_held(from, to) {
             return self.park(end, item);
         }
-        let (now, key) = (self.now(), self.links.index(from, to));
+        let now = self.now();
+        let key = self.links.index(from, to);
         let who = self.link_identity(from, to);
         let latency = self.links.weather[key].draw(&self.draws, "link", who, now);
         let loss = self.links.weather[key].draw(&self.draws, "link", who, now);
@@ -369,8 +373,11 @@ impl World {
 
     pub(super) fn transmit(&mut self, end: usize, item: Item) {
         let e = &self.net.ends[end];
-        let (from, to, last) = (e.host, e.peer_host, e.last_arrival);
-        let (now, key) = (self.now(), self.links.index(from, to));
+        let from = e.host;
+        let to = e.peer_host;
+        let last = e.last_arrival;
+        let now = self.now();
+        let key = self.links.index(from, to);
         let who = self.link_identity(from, to);
         if !self.is_carried(end) {
             return self.hold(end, item);

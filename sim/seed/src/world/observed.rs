@@ -171,8 +171,10 @@ impl World {
     fn show_sent(&mut self, end: usize, class: Class, bytes: u64) -> u64 {
         let observed = self.observed.as_mut().expect("somebody looks on");
         observed.frames += 1;
-        let (frame, e) = (observed.frames, &self.net.ends[end]);
-        let (by, to) = (self.actor(e.host), e.peer_host);
+        let frame = observed.frames;
+        let e = &self.net.ends[end];
+        let by = self.actor(e.host);
+        let to = e.peer_host;
         self.show(|| Seen::Sent { by, frame, to, class: class.0, bytes });
         frame
     }

@@ -40,7 +40,8 @@ impl World {
     pub(super) fn hold_until_given_up(&mut self, end: usize, item: Item) {
         self.show_step(&item, Step::Held);
         self.queue_bytes += item.bytes();
-        let (now, patience) = (self.now(), self.patience(end));
+        let now = self.now();
+        let patience = self.patience(end);
         let e = &mut self.net.ends[end];
         e.held.push_back(item);
         e.held_since = now;
@@ -52,7 +53,8 @@ impl World {
         self.show_step(&item, Step::Held);
         let now = self.now();
         self.queue_bytes += item.bytes();
-        let (from, to) = (self.net.ends[end].host, self.net.ends[end].peer_host);
+        let from = self.net.ends[end].host;
+        let to = self.net.ends[end].peer_host;
         self.book_silence(from, to, Some(end));
         let e = &mut self.net.ends[end];
         e.held.push_back(item);
@@ -64,7 +66,8 @@ impl World {
 
     /// The next attempt, or the end of all attempts if that comes first.
     fn try_later(&mut self, end: usize) {
-        let (now, patience) = (self.now(), self.patience(end));
+        let now = self.now();
+        let patience = self.patience(end);
         let e = &self.net.ends[end];
         let law = &self.links.links[self.links.index(e.host, e.peer_host)].law;
         let next = now.saturating_add(law.retry_delay(e.attempt));
@@ -73,7 +76,8 @@ impl World {
     }
 
     pub(crate) fn retry(&mut self, end: usize) {
-        let (now, patience) = (self.now(), self.patience(end));
+        let now = self.now();
+        let patience = self.patience(end);
         let e = &mut self.net.ends[end];
         if e.held.is_empty() || e.dead {
             return;

@@ -40,7 +40,8 @@ impl Tearing {
                     &mut at.insert((path.to_string(), rng)).1
                 }
             };
-            let (draw, seed) = (rng.below(1_000_000) as u32, rng.bits());
+            let draw = rng.below(1_000_000) as u32;
+            let seed = rng.bits();
             let fate = match draw.checked_sub(self.missing.0) {
                 None => Sector::Missing,
                 Some(rest) if rest < self.garbage.0 => Sector::Garbage(seed),
@@ -77,7 +78,9 @@ impl World {
         }
         // A machine whose process is dead has a page cache to lose all the same.
         let tasks = if self.hosts[host].live { self.end_process(host, false) } else { 0 };
-        let (now, draws, identity) = (self.now(), self.draws, self.identity(host));
+        let now = self.now();
+        let draws = self.draws;
+        let identity = self.identity(host);
         let machine = &mut self.hosts[host];
         machine.powered = false;
         (machine.remains, machine.blackout) = (None, machine.boot);

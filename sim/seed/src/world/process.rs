@@ -120,7 +120,8 @@ impl World {
             }
             return Gate::Wait;
         }
-        let (stalls, steals) = (!host.strain.stalls.is_empty(), !host.strain.steals.is_empty());
+        let stalls = !host.strain.stalls.is_empty();
+        let steals = !host.strain.steals.is_empty();
         if (stalls && self.is_stalled(id)) || (steals && self.is_stolen(id)) {
             return Gate::Wait;
         }
@@ -158,7 +159,8 @@ impl World {
     pub(crate) fn finish_task(&mut self, id: u64) {
         let task = &mut self.tasks[id as usize];
         task.done = true;
-        let (host, thread) = (task.host, task.thread);
+        let host = task.host;
+        let thread = task.thread;
         for ticket in std::mem::take(&mut task.joiners) {
             self.complete(ticket, Ok(Done::Unit));
         }

@@ -99,7 +99,8 @@ impl World {
         }
         let files = machine.files.list("").into_iter().filter_map(|path| {
             let file = machine.files.find(&path)?;
-            let (len, dirty) = (machine.files.len(file), machine.cache.dirty(file));
+            let len = machine.files.len(file);
+            let dirty = machine.cache.dirty(file);
             Some((path.clone(), len, machine.files.durable_len(&path), dirty))
         });
         let now = self.now();

@@ -159,7 +159,8 @@ impl World {
         let mut sleepers = 0;
         for index in 0..self.slots.len() {
             let slot = &self.slots[index];
-            let (owner, generation) = (slot.host, u64::from(slot.generation));
+            let owner = slot.host;
+            let generation = u64::from(slot.generation);
             if let SlotState::Waiting(Waits::Sleep(until)) = slot.state
                 && owner == host
             {
@@ -174,7 +175,8 @@ impl World {
     /// Whether the ticket is that of a sleeper whose clock has not come so far.
     fn is_early(&mut self, ticket: Ticket) -> bool {
         let Some(slot) = self.slot_of(ticket) else { return false };
-        let (host, state) = (slot.host, &slot.state);
+        let host = slot.host;
+        let state = &slot.state;
         let SlotState::Waiting(Waits::Sleep(until)) = *state else { return false };
         self.timer_waits(host, until)
     }
@@ -232,7 +234,9 @@ impl World {
         slot.generation = slot.generation.wrapping_add(1);
         (slot.waiter, slot.later) = (None, None);
         let state = std::mem::replace(&mut slot.state, SlotState::Free);
-        let (host, task, holds) = (slot.host, slot.task, slot.holds.take());
+        let host = slot.host;
+        let task = slot.task;
+        let holds = slot.holds.take();
         self.free_slots.push(index);
         // Nobody else is polled before this poll ends, so the job still runs with the thread to itself.
         if let Some(thread) = holds {

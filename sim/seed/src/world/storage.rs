@@ -221,7 +221,8 @@ impl World {
     }
 
     fn disk_draw(&mut self, host: usize) -> u64 {
-        let (now, who) = (self.now(), self.identity(host));
+        let now = self.now();
+        let who = self.identity(host);
         let machine = &mut self.hosts[host];
         machine.weather.draw(&self.draws, "disk", who, now)
     }

@@ -56,7 +56,8 @@ impl Strikes {
 impl World {
     /// The event of a line has happened on a host, from which its delay counts.
     pub(crate) fn heard(&mut self, line: usize, there: usize, from: Time, after: Time) {
-        let (mut line, mut after) = (line, after);
+        let mut line = line;
+        let mut after = after;
         if let Some((of, key, each)) = self.strikes.each.iter().find(|e| e.0 == line).copied() {
             let made = &mut self.strikes.made;
             let nth = 1 + made.iter().rev().find(|s| s.of == of).map_or(0, |s| s.nth);

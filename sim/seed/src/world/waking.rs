@@ -23,9 +23,13 @@ pub(crate) struct Sleep {
 impl World {
     /// Whether the task's thread has yet to wake; if so the task waits for it.
     pub(super) fn is_asleep(&mut self, id: u64) -> bool {
-        let (host, number) = (self.tasks[id as usize].host, self.tasks[id as usize].thread);
-        let (now, who, boot) = (self.now(), self.identity(host), self.hosts[host].boot);
-        let (task, wake) = (&mut self.tasks[id as usize], &self.profile.hardware.thread_wake);
+        let host = self.tasks[id as usize].host;
+        let number = self.tasks[id as usize].thread;
+        let now = self.now();
+        let who = self.identity(host);
+        let boot = self.hosts[host].boot;
+        let task = &mut self.tasks[id as usize];
+        let wake = &self.profile.hardware.thread_wake;
         let thread = &mut self.hosts[host].threads[number as usize];
         let sleep = &mut thread.sleep;
         let awake = sleep.awake_at..=sleep.awake_at.saturating_add(wake.at_ppm(500_000));

@@ -119,7 +119,8 @@ impl Group {
         for waits in [before.joins, before.named, before.syncs] {
             effects.tell(waits, Told::Refused(Kafka::FencedInstanceId));
         }
-        let (id, led) = (seat.id.clone(), self.leader == *old);
+        let id = seat.id.clone();
+        let led = self.leader == *old;
         let assignment = before.seat.assignment;
         let mut member = Member::new(Seat { assignment, ..seat }, now);
         member.synced = before.synced;
@@ -129,7 +130,8 @@ impl Group {
         }
         if matches!(self.phase, Phase::Stable { .. }) && self.elected() == self.protocol {
             let seat = self.members[&id].seat.clone();
-            let (group, generation) = (self.name.clone(), self.generation);
+            let group = self.name.clone();
+            let generation = self.generation;
             effects.log = Some(Entry::Reseat { group, generation, from: old.clone(), seat });
             // It hears of its id once the log has it.
             if let Some(member) = self.members.get_mut(&id) {

@@ -20,7 +20,8 @@ struct Sample {
 /// The message's bytes.
 pub(super) fn body(schema: &Schema, version: i16) -> Vec<u8> {
     let flexible = version >= schema.flexible;
-    let (whole, strange) = (version % 2 == 0, !std::ptr::eq(schema, &request::PRODUCE));
+    let whole = version % 2 == 0;
+    let strange = !std::ptr::eq(schema, &request::PRODUCE);
     let mut sample = Sample { out: Vec::new(), version, flexible, whole, strange, number: 0 };
     sample.group(schema.body);
     sample.out

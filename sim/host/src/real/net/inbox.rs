@@ -153,7 +153,8 @@ mod tests {
                 assert!(inbox.frame(64 << 20).unwrap().is_some());
                 room
             };
-            let (first, second) = (room(), room());
+            let first = room();
+            let second = room();
             prop_assert!(first <= 4 + FIRST_READ + READ_STEP, "{first}");
             prop_assert!(second >= length.min(TRUSTED) && second <= 4 + length + FIRST_READ, "{second}");
         }
@@ -176,7 +177,8 @@ mod tests {
                 sent.extend_from_slice(&(frame.len() as u32).to_be_bytes());
                 sent.extend_from_slice(frame);
             }
-            let (mut inbox, mut got) = (Inbox::default(), Vec::new());
+            let mut inbox = Inbox::default();
+            let mut got = Vec::new();
             for part in sent.chunks(piece) {
                 inbox.make_room();
                 inbox.bytes.extend_from_slice(part);

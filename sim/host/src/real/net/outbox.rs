@@ -82,7 +82,8 @@ impl Outbox {
 
     /// Takes frames for one write, with their lengths in front.
     pub(super) fn next(&mut self) -> Next {
-        let (mut parts, mut taken) = (VecDeque::new(), 0);
+        let mut parts = VecDeque::new();
+        let mut taken = 0;
         while parts.len() < WRITE_SLICES {
             let Some(frame) = self.queue.pop_front() else { break };
             // The bound on a frame keeps its length below 2^31.

@@ -77,7 +77,8 @@ fn units(bytes: u64) -> u32 {
 
 impl<C: Occupant> Room<C> {
     pub(super) fn new(most: usize, share: Share) -> Room<C> {
-        let (strangers_hold, others_hold) = (AtomicU64::new(0), AtomicU64::new(0));
+        let strangers_hold = AtomicU64::new(0);
+        let others_hold = AtomicU64::new(0);
         let present = AtomicUsize::new(0);
         let turns = share.turns.map(|bytes| Arc::new(Semaphore::new(units(bytes) as usize)));
         Room {
@@ -151,7 +152,8 @@ impl Seat {
 
     /// Counts bytes of a frame that is not whole. False if too many are then held.
     pub(super) fn hold(&self, bytes: usize) -> bool {
-        let (bytes, (sum, most)) = (bytes as u64, self.common());
+        let bytes = bytes as u64;
+        let (sum, most) = self.common();
         let own = bytes + self.held.fetch_add(bytes, Ordering::Relaxed);
         let sum = bytes + sum.fetch_add(bytes, Ordering::Relaxed);
         sum <= most || (own <= FREE && !self.stranger.load(Ordering::Relaxed))
@@ -237,7 +239,8 @@ mod tests {
     #[test]
     fn strangers_hold_so_much_and_give_it_back() {
         let room = Room::new(9, Share { strangers: 100, all: 2_000_000, turns: None });
-        let (a, b) = (enter(&room).unwrap(), enter(&room).unwrap());
+        let a = enter(&room).unwrap();
+        let b = enter(&room).unwrap();
         assert!(a.0.hold(60) && b.0.hold(40));
         assert!(!b.0.hold(1));
         a.0.has_spoken();
@@ -251,7 +254,8 @@ mod tests {
     #[test]
     fn great_unfinished_frames_stop_nobody_who_sends_small_ones() {
         let room = Room::new(9, Share { strangers: 0, all: 200_000, turns: None });
-        let (a, b) = (enter(&room).unwrap(), enter(&room).unwrap());
+        let a = enter(&room).unwrap();
+        let b = enter(&room).unwrap();
         a.0.has_spoken();
         b.0.has_spoken();
         assert!(a.0.hold(200_000) && b.0.hold(60_000) && !b.0.hold(10_000));

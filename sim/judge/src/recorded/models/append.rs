@@ -159,7 +159,9 @@ impl<'a> Lists<'a, '_> {
         values: &'a [Datum],
         writers: &BTreeMap<&Datum, &'k Append<'a>>,
     ) -> (Vec<Option<&'k Append<'a>>>, BTreeSet<&'a Datum>) {
-        let (mut order, mut seen, mut told) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let mut order = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut told = BTreeSet::new();
         for (at, value) in values.iter().enumerate() {
             let append = writers.get(value).copied();
             let wrong = match append {

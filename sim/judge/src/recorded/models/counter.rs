@@ -48,7 +48,8 @@ pub(super) fn check(
         Datum::Int(init) => *init,
         _ => return Err("a counter begins as a whole number".to_string()),
     };
-    let (mut adds, mut reads) = (Vec::new(), Vec::new());
+    let mut adds = Vec::new();
+    let mut reads = Vec::new();
     for view in views.iter().filter(|view| view.status != Status::Fail) {
         match (view.f(), view.input, view.output) {
             ("add", Datum::Int(amount), _) => adds.push((view, *amount)),

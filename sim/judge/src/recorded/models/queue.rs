@@ -134,7 +134,8 @@ impl<'a> Queue<'a> {
         let stays = |(value, by): &(&&Datum, &Vec<&View<'_>>)| {
             !self.taken.contains_key(*value) && by.iter().any(|by| by.end() < drain.op.call)
         };
-        let (left, blind) = (self.entered.iter().filter(stays).count(), self.blind.len());
+        let left = self.entered.iter().filter(stays).count();
+        let blind = self.blind.len();
         let text = format!("{left} values were never taken, and {blind} dequeues had no answer");
         let lost = left > blind && self.blind.iter().all(|view| view.f() != "drain");
         lost.then(|| drain.shows("lost", text))

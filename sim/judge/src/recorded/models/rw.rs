@@ -44,13 +44,15 @@ pub(super) fn check(
         steps.sort_by_key(|step| step.key);
         for steps in steps.chunk_by(|a, b| a.key == b.key) {
             if let Some(odd) = own(case, by, steps, keys.entry(steps[0].key).or_default()) {
-                let (key, value) = (brief(odd.key), brief(odd.value));
+                let key = brief(odd.key);
+                let value = brief(odd.value);
                 let text = format!("key {key}: it read {value}, against its own other steps");
                 outcome.add(Finding { others: vec![view.n], ..view.shows("internal", text) });
             }
         }
     }
-    let (mut nodes, mut edges) = (views.len(), Vec::new());
+    let mut nodes = views.len();
+    let mut edges = Vec::new();
     let mut timed = Vec::new();
     let happened = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
     for (name, key) in &keys {
@@ -80,7 +82,8 @@ pub(super) fn check(
 /// Takes in the steps of one transaction on one key; a read that goes against the others is returned.
 fn own<'a>(case: &Case<'_>, by: usize, steps: &[Step<'a>], key: &mut Key<'a>) -> Option<Step<'a>> {
     let last = steps.iter().rposition(|step| step.writes);
-    let (mut wrote, mut odd) = (false, None);
+    let mut wrote = false;
+    let mut odd = None;
     let mut known: Option<&Datum> = None;
     for (i, step) in steps.iter().enumerate() {
         let before = known.replace(step.value);

@@ -83,7 +83,9 @@ pub(super) fn lost_update(
     updaters.sort_by_key(|view| view.ret);
     updaters.dedup_by_key(|view| view.n);
     let [first, second, ..] = updaters[..] else { return None };
-    let (key, value, other) = (brief(key), brief(value), first.op.name());
+    let key = brief(key);
+    let value = brief(value);
+    let other = first.op.name();
     let text = format!("key {key}: both it and op {other} read {value}, and both changed it");
     let finding = Finding { others: vec![first.n], ..second.shows("lost-update", text) };
     (level != Consistency::ReadCommitted).then_some(finding)
@@ -141,7 +143,9 @@ pub(super) fn cycles<'a>(
     };
     let wrote = if case.model == Model::ListAppend { "appended" } else { "wrote" };
     let told = |edge: &Edge<'_>| {
-        let (a, b, [key, x, y]) = (name(edge.from), name(edge.to), edge.about.map(brief));
+        let a = name(edge.from);
+        let b = name(edge.to);
+        let [key, x, y] = edge.about.map(brief);
         match edge.kind {
             Kind::Ww => format!("ww  key {key}: {a} {wrote} {x} before {b} {wrote} {y}"),
             Kind::Wr => format!("wr  key {key}: {a} {wrote} {x} before {b} read {y}"),

@@ -108,7 +108,8 @@ impl Inode {
             |(a, b, line): (u64, u64, usize)| [(a, b.min(from), line), (a.max(to), b, line)];
         let bad = std::mem::take(&mut self.unreadable);
         self.unreadable = bad.into_iter().flat_map(apart).filter(|(a, b, _)| a < b).collect();
-        let (mark, harmed) = (self.mark(), std::mem::take(&mut self.harmed));
+        let mark = self.mark();
+        let harmed = std::mem::take(&mut self.harmed);
         self.harmed = harmed.into_iter().flat_map(|h| h.parts(from, to, mark)).collect();
     }
 
@@ -256,10 +257,12 @@ impl Inode {
         numbers.dedup();
         for number in numbers {
             let fate = (tear.fate)(number);
-            let (from, to) = (number * tear.sector, (number + 1) * tear.sector);
+            let from = number * tear.sector;
+            let to = (number + 1) * tear.sector;
             let to = to.min(self.len);
             for (at, len, old) in changes.iter().rev() {
-                let (a, b) = (from.max(*at), to.min(at + len));
+                let a = from.max(*at);
+                let b = to.min(at + len);
                 match fate {
                     Sector::There => {}
                     _ if a >= b => {}

@@ -170,7 +170,8 @@ impl World {
         if self.profile.hardware.timer_lateness.is_zero() {
             return 0;
         }
-        let (now, who) = (self.now(), self.identity(host));
+        let now = self.now();
+        let who = self.identity(host);
         let draw = self.hosts[host].strain.clock.lateness.draw(&self.draws, "lateness", who, now);
         self.profile.hardware.timer_lateness.at(draw)
     }
@@ -179,7 +180,8 @@ impl World {
     pub(crate) fn timer_late(&mut self, host: usize, at: Time) -> Time {
         let at = at.saturating_add(self.lateness_ns(host));
         let Some(line) = self.hosts[host].strain.clock.late.latest() else { return at };
-        let (now, who) = (self.now(), self.identity(host));
+        let now = self.now();
+        let who = self.identity(host);
         let clock = &mut self.hosts[host].strain.clock;
         let most = clock.late.all().max().unwrap_or(0);
         let by = clock.timers.draw(&self.draws, "timer", who, now) % most.saturating_add(1).max(1);
@@ -214,7 +216,8 @@ impl World {
 
     /// Whether a timer is not due yet.
     pub(crate) fn timer_waits(&self, host: usize, at: Mono) -> bool {
-        let (machine, now) = (&self.hosts[host], self.now());
+        let machine = &self.hosts[host];
+        let now = self.now();
         let due = Mono(at.0.saturating_add(machine.clock.slept(now)));
         machine.strain.clock.shows(machine.clock.mono(now)) < due
     }
@@ -256,7 +259,8 @@ impl World {
         if let Some(line) = clock.steps.latest().filter(|_| clock.steps.all().sum::<i64>() != 0) {
             self.effects[line] += 1;
         }
-        let (now, step) = (self.now(), clock.step_ns());
+        let now = self.now();
+        let step = clock.step_ns();
         let wall = self.hosts[host].clock.wall(now).0;
         Wall(wall / step * step)
     }

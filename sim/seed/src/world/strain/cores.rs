@@ -76,7 +76,8 @@ impl World {
     /// Whether the core of the task's thread is somebody else's now; if so the task waits for it.
     pub(in crate::world) fn is_stolen(&mut self, id: u64) -> bool {
         let now = self.now();
-        let (host, thread) = (self.tasks[id as usize].host, self.tasks[id as usize].thread);
+        let host = self.tasks[id as usize].host;
+        let thread = self.tasks[id as usize].thread;
         let machine = &self.hosts[host];
         let Some(steal) = machine.strain.steals.all().max() else { return false };
         let quantum = now / steal.quantum_ns;

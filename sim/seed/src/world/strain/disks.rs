@@ -128,7 +128,8 @@ impl World {
             self.effects[*line] += 1;
         }
         if toll.damaged || toll.forgot {
-            let (ranges, damaged) = (toll.lines.len() as u64, toll.damaged);
+            let ranges = toll.lines.len() as u64;
+            let damaged = toll.damaged;
             self.outbox.push((host, KernelEvent::DiskHarmed { ranges, damaged }));
         }
     }

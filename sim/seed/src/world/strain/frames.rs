@@ -66,13 +66,15 @@ impl World {
     fn tricks_on(&mut self, end: usize) -> (Vec<Trick>, u64, u64) {
         let now = self.now();
         let e = &self.net.ends[end];
-        let (from, to) = (e.host, e.peer_host);
+        let from = e.host;
+        let to = e.peer_host;
         let key = self.links.index(from, to);
         let tricks: Vec<Trick> = self.links.tricks[key].all().collect();
         if tricks.is_empty() {
             return (tricks, 0, 0);
         }
-        let (ms, before) = (now / 1_000_000, self.links.ordinals[key]);
+        let ms = now / 1_000_000;
+        let before = self.links.ordinals[key];
         let ordinal = if before.0 == ms { before.1 + 1 } else { 0 };
         self.links.ordinals[key] = (ms, ordinal);
         (tricks, self.link_identity(from, to), ms << 24 | ordinal)

@@ -109,7 +109,8 @@ impl World {
     ) {
         let rng = self.draws.stream("astray", key, self.identity(host));
         // What is slow by episodes begins with one.
-        let (under, stretch) = (under.to_string(), (self.now(), 1));
+        let under = under.to_string();
+        let stretch = (self.now(), 1);
         self.hosts[host].strain.disk.io.push(Astray { line, key, rng, under, what, stretch });
     }
 
@@ -138,7 +139,8 @@ impl World {
         file: Option<FileNo>,
         share: impl Fn(Trouble) -> Option<Ratio>,
     ) -> Option<(usize, Trouble, Rng)> {
-        let (who, ms) = (self.identity(host), self.now() / 1_000_000);
+        let who = self.identity(host);
+        let ms = self.now() / 1_000_000;
         let before = self.hosts[host].strain.disk.ordinal;
         let ordinal = if before.0 == ms { before.1 + 1 } else { 0 };
         self.hosts[host].strain.disk.ordinal = (ms, ordinal);
@@ -263,7 +265,8 @@ impl World {
             self.hosts[host].files.sync_end(mark);
             return Ok(());
         }
-        let (boot, now) = (self.hosts[host].boot, self.now());
+        let boot = self.hosts[host].boot;
+        let now = self.now();
         if let Some((since, line)) = self.hosts[host].strain.disk.broken.get(&file).copied()
             && since == boot
         {

@@ -65,7 +65,8 @@ impl World {
     ) {
         for end in 0..self.net.ends.len() {
             let e = &self.net.ends[end];
-            let (peer, dialled) = (e.peer, e.peer == end + 1);
+            let peer = e.peer;
+            let dialled = e.peer == end + 1;
             let whole =
                 |e: &End| !e.dead && e.broken.is_none() && !(e.reader_gone && e.writer_gone);
             let here = (e.host, e.peer_host) == link && dialled && e.style == Style::Stream;

@@ -72,7 +72,8 @@ impl World {
     }
 
     fn will_read(&mut self, end: usize, bytes: u64) {
-        let (now, host) = (self.now(), self.net.ends[end].host);
+        let now = self.now();
+        let host = self.net.ends[end].host;
         let reader = &mut self.hosts[host].strain.reader;
         let spell = reader.spell;
         if let Some(at) = reader.comes_round(now, bytes) {
@@ -82,7 +83,8 @@ impl World {
 
     /// A frame arrives where reading is slow.
     pub(in crate::world) fn waits_for_reader(&mut self, end: usize, frame: Chunks) {
-        let (bytes, host) = (frame.len(), self.net.ends[end].host);
+        let bytes = frame.len();
+        let host = self.net.ends[end].host;
         if let Some(line) = self.hosts[host].strain.reader.rates.latest() {
             self.effects[line] += 1;
         }
