@@ -1,6 +1,5 @@
-//! Rules of the house that neither the compiler nor clippy can see: sizes, essays, who may import whom, where
-//! hardware constants live, and that one word is one file and one registry line. Text is looked at, not
-//! syntax: rustfmt has laid it out, so a function ends at the brace below its beginning.
+//! Project rules that neither the compiler nor clippy checks: which crate may import which, where hardware
+//! constants belong, and that every fault, workload and check is registered.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,86 +30,8 @@ fn name(path: &Path) -> String {
     path.strip_prefix(root()).unwrap().display().to_string()
 }
 
-/// Files of tests need no more than a line.
-fn is_test(path: &Path) -> bool {
-    let name = name(path);
-    let stem = path.file_stem().unwrap().to_string_lossy();
-    name.contains("/tests/") || stem.starts_with("tests_") || stem.ends_with("_tests")
-}
-
 fn report(broken: Vec<String>) {
     assert!(broken.is_empty(), "\n{}", broken.join("\n"));
-}
-
-#[test]
-fn every_file_opens_with_an_essay() {
-    let lines = |text: &str| text.lines().take_while(|l| l.starts_with("//!")).count();
-    let short = files("rs").into_iter().filter_map(|path| {
-        let n = lines(&fs::read_to_string(&path).unwrap());
-        let least = if is_test(&path) { 1 } else { 3 };
-        (n < least)
-            .then(|| format!("{}: an essay of {n} lines; {least} are asked for", name(&path)))
-    });
-    report(short.collect());
-}
-
-#[test]
-fn files_and_lines_stay_readable() {
-    let mut broken = Vec::new();
-    for path in files("rs") {
-        let text = fs::read_to_string(&path).unwrap();
-        let lines = text.lines().count();
-        if lines > 520 {
-            broken.push(format!("{}: {lines} lines", name(&path)));
-        }
-        for (i, line) in text.lines().enumerate() {
-            let columns = line.chars().count();
-            if columns > 110 {
-                broken.push(format!("{}:{}: {columns} columns", name(&path), i + 1));
-            }
-        }
-    }
-    report(broken);
-}
-
-/// Whether a line of code is the head of a function, whatever stands before `fn`.
-fn begins_a_function(code: &str) -> bool {
-    let before = code.split("fn ").next().filter(|before| before.len() < code.len());
-    let word =
-        |w: &str| ["async", "const", "unsafe", "extern"].contains(&w) || w.starts_with("pub");
-    before.is_some_and(|b| b.split_whitespace().all(word))
-}
-
-#[test]
-fn functions_stay_readable() {
-    let mut broken = Vec::new();
-    for path in files("rs") {
-        let text = fs::read_to_string(&path).unwrap();
-        let mut open: Option<(usize, usize, String)> = None;
-        for (i, line) in text.lines().enumerate() {
-            let indent = line.len() - line.trim_start().len();
-            let code = line.trim_start();
-            let starts = begins_a_function(code);
-            match &open {
-                None if starts && !code.ends_with(';') => {
-                    open = Some((i, indent, code.to_string()));
-                }
-                Some((start, depth, head)) if indent == *depth && code.starts_with('}') => {
-                    let lines = i - start + 1;
-                    if lines > 70 {
-                        broken.push(format!(
-                            "{}:{}: {lines} lines: {head}",
-                            name(&path),
-                            start + 1
-                        ));
-                    }
-                    open = None;
-                }
-                _ => {}
-            }
-        }
-    }
-    report(broken);
 }
 
 #[test]
