@@ -14,7 +14,7 @@
 //! % of SSDs a year); CTRL (Alagappan et al., FAST 2018) for the end of a log.
 
 use host::settings::Text;
-use kernel::fault::{Control, Damage, Fault};
+use seed::fault::{Control, Damage, Fault};
 
 use crate::{Selected, Shown, each, of};
 

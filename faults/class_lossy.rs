@@ -9,7 +9,7 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::each;
 

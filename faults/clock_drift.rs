@@ -10,7 +10,7 @@
 //! the drift bounds that leases are reckoned with.
 
 use host::unit::{Ratio, show_ratio};
-use kernel::fault::Fault;
+use seed::fault::Fault;
 
 use crate::{Selected, each};
 

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use host::unit::{nanos, show};
-use kernel::fault::Fault;
+use seed::fault::Fault;
 
 use crate::{Selected, each};
 

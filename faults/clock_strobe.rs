@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use host::unit::{nanos, show};
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::names;
 

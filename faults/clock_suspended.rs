@@ -11,7 +11,7 @@
 //! Left out: a wall clock that the hypervisor sets right afterwards (`clock_step`), and a machine that
 //! knows how long it slept (`suspend`).
 
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::{Selected, each};
 

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show, show_ratio};
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::{Direction, Others, Place, Sides};
 
@@ -29,7 +29,7 @@ host::settings! {
         /// Who is on the other side: the other nodes, the clients, or all of them.
         others: Others = "nodes";
         /// In the place of `on`: one link, ["n1", "n3"], or all between groups, [["n1", "n2"], ["n3"]].
-        between: kernel::plan::Between = "";
+        between: seed::plan::Between = "";
     }
 }
 

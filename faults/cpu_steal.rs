@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show, show_ratio};
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::{Selected, each};
 

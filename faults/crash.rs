@@ -7,8 +7,8 @@
 //!
 //! Left out: hangs without death (`pause`), and everything that a disk forgets (`power_loss`).
 
-use kernel::fault::Fault;
-use kernel::registry::NoParams;
+use seed::fault::Fault;
+use seed::registry::NoParams;
 
 use crate::{Selected, each};
 

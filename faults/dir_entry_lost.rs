@@ -11,7 +11,7 @@
 //! Left out: names that are lost out of order. Source: ALICE (Pillai et al., OSDI 2014).
 
 use host::settings::Text;
-use kernel::fault::{Fault, Trouble};
+use seed::fault::{Fault, Trouble};
 
 use crate::troubled;
 

@@ -10,7 +10,7 @@
 //! write was taken (delayed allocation); quotas.
 
 use host::unit::{Size, show_size};
-use kernel::fault::Fault;
+use seed::fault::Fault;
 
 use crate::{Selected, each};
 

@@ -7,8 +7,8 @@
 //! restore of some files only, and one onto another host. Source: Jepsen's snapshot and restore of
 //! files; issues of etcd after restored members.
 
-use kernel::fault::Fault;
-use kernel::registry::NoParams;
+use seed::fault::Fault;
+use seed::registry::NoParams;
 
 use crate::{Selected, each};
 

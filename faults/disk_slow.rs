@@ -8,7 +8,7 @@
 //!
 //! Left out: a device that does not answer at all (`disk_stall`), and errors.
 
-use kernel::fault::Fault;
+use seed::fault::Fault;
 
 use crate::{Selected, each};
 

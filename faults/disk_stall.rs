@@ -7,8 +7,8 @@
 //!
 //! Left out: devices that are merely slow (`disk_slow`) or full (`disk_full`), and errors.
 
-use kernel::fault::Fault;
-use kernel::registry::NoParams;
+use seed::fault::Fault;
+use seed::registry::NoParams;
 
 use crate::{Selected, each};
 

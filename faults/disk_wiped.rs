@@ -7,8 +7,8 @@
 //! something on it. Left out: a disk that comes back old (`disk_restored`), and one that is never
 //! replaced. Source: FoundationDB's RebootAndDelete.
 
-use kernel::fault::Fault;
-use kernel::registry::NoParams;
+use seed::fault::Fault;
+use seed::registry::NoParams;
 
 use crate::{Selected, each};
 

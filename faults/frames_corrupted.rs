@@ -8,7 +8,7 @@
 //! CRC and TCP checksum disagree" (2000); `tc netem corrupt`.
 
 use host::unit::{Ratio, show_ratio};
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::each;
 

@@ -14,7 +14,7 @@
 use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show_ratio};
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::each;
 

@@ -13,8 +13,8 @@
 use std::time::Duration;
 
 use host::unit::{Ratio, show};
-use kernel::fault::Fault;
-use kernel::workload::Urge;
+use seed::fault::Fault;
+use seed::workload::Urge;
 
 use crate::retry_storm::Urged;
 

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use host::Rng;
 use host::settings::Text;
-use kernel::fault::{Control, Fault, Shows, Trouble};
-use kernel::plan::Between;
-use kernel::registry::{Word, fault};
+use seed::fault::{Control, Fault, Shows, Trouble};
+use seed::plan::Between;
+use seed::registry::{Word, fault};
 
 /// Declares and registers the words: each is a file, which says what goes wrong (`ABOUT`) and makes it from
 /// its parameters (`make`). `cargo fmt` looks for files in macros of this name and shape only.
@@ -258,7 +258,7 @@ macro_rules! link_settings {
                 others: crate::Others = "nodes";
                 /// In the place of `on`: one link, ["n1", "n3"], or all between groups, [["n1", "n2"],
                 /// ["n3"]].
-                between: kernel::plan::Between = "";
+                between: seed::plan::Between = "";
             }
         }
 
@@ -342,7 +342,7 @@ impl Place for Sides {
 mod tests {
     use std::collections::BTreeSet;
 
-    use kernel::registry::Params;
+    use seed::registry::Params;
 
     use super::{Between, Direction::*, Others::*, Sides};
 

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show, show_ratio};
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::Place;
 

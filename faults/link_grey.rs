@@ -9,7 +9,7 @@
 //! failure" (HotOS 2017); Gunawi et al., "Fail-slow at scale" (FAST 2018).
 
 use host::unit::{Rate, Ratio, show_ratio};
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::each;
 

@@ -8,7 +8,7 @@
 //! through. An effect is a frame that vanished. Source: RFC 1122 section 4.2.3.6 on half-open
 //! connections; conntrack tables that overflow.
 
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::each;
 

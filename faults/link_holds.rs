@@ -7,7 +7,7 @@
 //! request that was not let through. Left out: that a sender gives up what is kept too long, buffers that
 //! overflow. Source: turmoil's `hold` and `release`; the pause of a live migration.
 
-use kernel::fault::Fault;
+use seed::fault::Fault;
 
 use crate::each;
 

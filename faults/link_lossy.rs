@@ -10,7 +10,7 @@
 //! Source: `tc netem loss`, RFC 6298.
 
 use host::unit::{Ratio, show_ratio};
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::each;
 

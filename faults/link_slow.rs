@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use host::unit::{Rate, nanos, show, show_rate};
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::each;
 

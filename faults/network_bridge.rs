@@ -9,8 +9,8 @@
 //! Left out: bridges that forward. Source: Jepsen's `bridge`; Alfatafta et al., "Toward a generic fault
 //! tolerance technique for partial network partitioning" (OSDI 2020).
 
-use kernel::fault::{Control, Fault};
-use kernel::registry::NoParams;
+use seed::fault::{Control, Fault};
+use seed::registry::NoParams;
 
 use crate::{Place, cut, names, shuffle};
 

@@ -11,8 +11,8 @@
 //! Left out: links that are merely lossy or slow (`link_lossy`, `link_slow`), and bridges (two halves
 //! that share one host). Shapes after Jepsen's partitioner and madsim's `clog`.
 
-use kernel::fault::{Control, Fault};
-use kernel::plan::Between;
+use seed::fault::{Control, Fault};
+use seed::plan::Between;
 
 use crate::{Direction, Others, Place, Sides, cut};
 

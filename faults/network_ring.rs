@@ -9,8 +9,8 @@
 //!
 //! Source: Jepsen's `majorities-ring`.
 
-use kernel::fault::{Control, Fault};
-use kernel::registry::NoParams;
+use seed::fault::{Control, Fault};
+use seed::registry::NoParams;
 
 use crate::{Place, cut, shuffle};
 

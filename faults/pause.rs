@@ -7,8 +7,8 @@
 //!
 //! Left out: a machine whose clock stands still with it.
 
-use kernel::fault::Fault;
-use kernel::registry::NoParams;
+use seed::fault::Fault;
+use seed::registry::NoParams;
 
 use crate::{Selected, each};
 

@@ -8,8 +8,8 @@
 //!
 //! Left out: disks that lie about a completed sync, damage to bytes that were durable.
 
-use kernel::fault::Fault;
-use kernel::registry::NoParams;
+use seed::fault::Fault;
+use seed::registry::NoParams;
 
 use crate::{Selected, each};
 

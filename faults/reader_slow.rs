@@ -9,7 +9,7 @@
 //! Left out: slow reading of single connections. Source: the zero window of RFC 1122 section 4.2.2.17.
 
 use host::unit::{Rate, show_rate};
-use kernel::fault::Fault;
+use seed::fault::Fault;
 
 use crate::{Selected, each};
 

@@ -13,8 +13,8 @@
 use std::time::Duration;
 
 use host::unit::{Ratio, show};
-use kernel::fault::{Control, Fault};
-use kernel::workload::Urge;
+use seed::fault::{Control, Fault};
+use seed::workload::Urge;
 
 /// Urges a drawn share of the clients.
 pub struct Urged {

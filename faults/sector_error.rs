@@ -13,7 +13,7 @@
 //! Left out: whole regions of a device at once. Source: Bairavasundaram et al., SIGMETRICS 2007
 //! (latent sector errors).
 
-use kernel::fault::Fault;
+use seed::fault::Fault;
 
 use crate::bit_rot::{Params, damaged};
 

@@ -9,7 +9,7 @@
 //!
 //! Left out: a supervisor that loses patience and kills (that is `crash` on top).
 
-use kernel::fault::{Changes, Control, Fault};
+use seed::fault::{Changes, Control, Fault};
 
 use crate::{Selected, each};
 

@@ -12,9 +12,9 @@
 //! Source: clock_gettime(2) on CLOCK_BOOTTIME, which counts the time that a system is suspended, and on
 //! CLOCK_MONOTONIC, by which timers go and which does not.
 
-use kernel::fault::{Control, Fault};
-use kernel::plan::Between;
-use kernel::registry::NoParams;
+use seed::fault::{Control, Fault};
+use seed::plan::Between;
+use seed::registry::NoParams;
 
 use crate::{Direction, Others, Place, Sides, names};
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use host::settings::Text;
 use host::unit::nanos;
-use kernel::fault::{Fault, Trouble};
+use seed::fault::{Fault, Trouble};
 
 use crate::{of, troubled};
 

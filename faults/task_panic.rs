@@ -9,7 +9,7 @@
 //! Left out: panics inside `Drop`, which the kernel's own tests have; aborts, which are `crash`.
 
 use host::settings::Text;
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 host::settings! {
     /// The parameters of `task_panic`.

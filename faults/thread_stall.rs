@@ -7,7 +7,7 @@
 //! programs, which have no names here.
 
 use host::settings::Text;
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::{Selected, each};
 

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use host::unit::{nanos, show};
-use kernel::fault::{Changes, Control, Fault};
+use seed::fault::{Changes, Control, Fault};
 
 use crate::names;
 

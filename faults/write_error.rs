@@ -7,7 +7,7 @@
 //! FAST 2017).
 
 use host::unit::show_ratio;
-use kernel::fault::{Fault, Trouble};
+use seed::fault::{Fault, Trouble};
 
 use crate::read_error::Params;
 use crate::{of, troubled};

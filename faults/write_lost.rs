@@ -11,7 +11,7 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
-use kernel::fault::{Fault, Trouble};
+use seed::fault::{Fault, Trouble};
 
 use crate::{Shown, to, troubled};
 

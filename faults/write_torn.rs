@@ -13,7 +13,7 @@
 //! FoundationDB's AsyncFileNonDurable; TigerBeetle's VOPR corrupts sectors of pending writes.
 
 use host::unit::Ratio;
-use kernel::fault::{Control, Fault};
+use seed::fault::{Control, Fault};
 
 use crate::{Selected, each};
 

@@ -4,7 +4,7 @@
 
 use std::sync::Mutex;
 
-use kernel::workload::{Client, RunProbe};
+use seed::workload::{Client, RunProbe};
 use store::client::{LATE, NOBODY, Outcome, STRANGERS};
 
 use crate::lock;

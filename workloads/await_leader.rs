@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use kernel::event::OpEnd;
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use seed::event::OpEnd;
+use seed::workload::{Client, ClientFuture, Load, Workload};
 
 use crate::Anew;
 

@@ -26,8 +26,8 @@ use grid::rows::{self, BODY_MAX, Gathering, ROW_BYTES, ROWS_MAX, Rows};
 use grid::stream::StreamEvent;
 use host::unit::{Size, show_size};
 use host::{Mono, Plant, Task, Thread, Work};
-use kernel::event::OpEnd;
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use seed::event::OpEnd;
+use seed::workload::{Client, ClientFuture, Load, Workload};
 use tokio::sync::Notify;
 
 use crate::{Anew, Until, lock};

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use host::settings::{Field, Settings, Text, Word as Choice};
 use host::unit::Size;
 use host::{Mono, Thread};
-use kernel::workload::{Client, Load, Workload};
+use seed::workload::{Client, Load, Workload};
 use tokio::sync::mpsc;
 
 use crate::kafka_content::pool;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use host::unit::{Span, nanos};
 use host::{Mono, Rng, Thread, Work};
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use seed::workload::{Client, ClientFuture, Load, Workload};
 
 use crate::Until;
 use crate::kafka::{self, LEAST, Made, Partitioner, Produces, With};

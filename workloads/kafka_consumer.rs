@@ -14,7 +14,7 @@ use broker::Place;
 use broker::client::{Begin, Cluster, Consumer, Patience};
 use host::settings::Text;
 use host::unit::Size;
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use seed::workload::{Client, ClientFuture, Load, Workload};
 
 use crate::progress::Progress;
 use crate::{Anew, kafka, kafka_records, kv};

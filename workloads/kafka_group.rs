@@ -16,7 +16,7 @@ use broker::event::GroupEvent;
 use host::Mono;
 use host::settings::Text;
 use host::unit::{Ratio, Size, Span};
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use seed::workload::{Client, ClientFuture, Load, Workload};
 
 use crate::progress::Progress;
 use crate::{Anew, kafka, kafka_records, kv};

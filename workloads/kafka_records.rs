@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use broker::client::{Batch, Fetched, Outcome, Urged, Witness};
 use broker::event::{ProducerEvent, RecordEvent};
 use bytes::Bytes;
-use kernel::event::OpEnd;
-use kernel::workload::Client;
+use seed::event::OpEnd;
+use seed::workload::Client;
 
 use crate::kafka_content::{pool, starts_at};
 use crate::kv::Content;

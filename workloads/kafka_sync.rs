@@ -17,7 +17,7 @@ use std::time::Duration;
 use broker::client::{Outcome, Producer};
 use host::unit::Span;
 use host::{Rng, Thread, Work};
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use seed::workload::{Client, ClientFuture, Load, Workload};
 
 use crate::kafka::{self, Partitioner, Produces, With};
 use crate::kafka_records::{self, HEAD, number, writer};

@@ -21,8 +21,8 @@ use bytes::Bytes;
 use host::settings::{Text, Word as Choice};
 use host::unit::{Size, nanos};
 use host::{Thread, Work};
-use kernel::event::KernelEvent;
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use seed::event::KernelEvent;
+use seed::workload::{Client, ClientFuture, Load, Workload};
 use tokio::sync::oneshot::Receiver;
 
 use crate::Anew;

@@ -15,8 +15,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::Rng;
 use host::unit::{Ratio, Size, Span, nanos};
-use kernel::event::OpEnd;
-use kernel::workload::Client;
+use seed::event::OpEnd;
+use seed::workload::Client;
 use store::client::{Client as Store, Found, Manners, Outcome, Pauses, Twice};
 
 use crate::lock;

@@ -19,8 +19,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::Rng;
 use host::unit::{Ratio, Size, Span};
-use kernel::event::OpEnd;
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use seed::event::OpEnd;
+use seed::workload::{Client, ClientFuture, Load, Workload};
 use store::client::{Client as Store, Found, Item, Listing, Manners, Outcome};
 
 use crate::Anew;
@@ -340,7 +340,7 @@ impl Load for MixedLoad {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::registry::{Params as Written, workload};
+    use seed::registry::{Params as Written, workload};
 
     fn with(settings: &[(&str, &str)]) -> MixedLoad {
         let mut params = Params::default();

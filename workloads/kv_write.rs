@@ -16,8 +16,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::Rng;
 use host::unit::{Ratio, Size, Span};
-use kernel::event::OpEnd;
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use seed::event::OpEnd;
+use seed::workload::{Client, ClientFuture, Load, Workload};
 use store::client::{Client as Store, Manners};
 
 use crate::Anew;
@@ -186,7 +186,7 @@ impl Load for KvLoad {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::registry::{Params as Written, workload};
+    use seed::registry::{Params as Written, workload};
     use std::collections::BTreeSet;
 
     fn with(settings: &[(&str, &str)]) -> KvLoad {

@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use broker::event::{GroupEvent, RecordEvent};
 use host::Until;
-use kernel::registry::{Word, workload};
-use kernel::workload::{Load, Workload};
+use seed::registry::{Word, workload};
+use seed::workload::{Load, Workload};
 
 mod admin;
 mod kafka;

@@ -11,8 +11,8 @@ use std::time::Duration;
 use host::settings::Setting;
 use host::unit::show;
 use host::{Event, Facts, Weight};
-use kernel::event::OpEnd;
-use kernel::workload::{Client, ClientFuture, Load, Named, Workload};
+use seed::event::OpEnd;
+use seed::workload::{Client, ClientFuture, Load, Named, Workload};
 use store::client::{Client as Store, Membership, Outcome, Target};
 
 use crate::admin::AdminRequests;

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use host::settings::Text;
 use host::unit::Span;
-use kernel::event::OpEnd;
-use kernel::workload::{Client, ClientFuture, Load, Workload};
 use programs::{OutputLine, Program, ProgramEvent, run_with_listener};
+use seed::event::OpEnd;
+use seed::workload::{Client, ClientFuture, Load, Workload};
 
 use crate::kv::draw_span;
 use crate::reporter::Reporter;

@@ -5,7 +5,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kernel::workload::{Client, RunProbe};
+use seed::workload::{Client, RunProbe};
 
 /// Shared by all clients of one load.
 #[derive(Default)]

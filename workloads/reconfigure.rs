@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use host::Rng;
 use host::unit::{Ratio, Span};
-use kernel::event::OpEnd;
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use seed::event::OpEnd;
+use seed::workload::{Client, ClientFuture, Load, Workload};
 use store::client::{Client as Store, Outcome, Target};
 
 use crate::admin::AdminRequests;

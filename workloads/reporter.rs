@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use judge::Datum;
 use judge::recorded::Kind;
-use kernel::event::OpEnd;
-use kernel::workload::Client;
 use programs::{HistoryEvent, ProgramEvent, Request};
+use seed::event::OpEnd;
+use seed::workload::Client;
 
 /// Records one run of a client.
 #[derive(Clone)]

@@ -13,8 +13,8 @@ use host::unit::{Ratio, Span};
 use host::{Addr, Mono};
 use judge::Datum;
 use judge::recorded::Kind;
-use kernel::workload::{Client, ClientFuture, Load, Workload};
 use programs::ProgramEvent;
+use seed::workload::{Client, ClientFuture, Load, Workload};
 
 use crate::Anew;
 use crate::kv::{begin, draw_span};

@@ -5,7 +5,7 @@ mod bench;
 
 use bench::{CLASS, Told, effects, fault, ms, outcome, registry, telling, told};
 use host::{Addr, Host, Style};
-use kernel::outcome::Outcome;
+use seed::outcome::Outcome;
 
 /// What a toy saw when it woke: the host, by how much later than due (virtual time, from a host that no
 /// fault touches), what its clock showed, the wall clock less the monotonic one.

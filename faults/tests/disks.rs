@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use bench::{CLASS, Toy, WAITED, effects, faults, replayed, telling};
 use host::{Host, OpenMode};
-use kernel::outcome::Outcome;
-use kernel::registry::Registry;
-use kernel::run::{Options, run};
 use proptest::prelude::*;
+use seed::outcome::Outcome;
+use seed::registry::Registry;
+use seed::run::{Options, run};
 
 const RECORD: usize = 700;
 

@@ -8,8 +8,8 @@ use std::io::{Error, Result};
 
 use bench::{CLASS, Toy, WATCHED, fault, ms, registry};
 use host::{Host, OpenMode};
-use kernel::outcome::{Class, Verdict};
-use kernel::run::{Options, run};
+use seed::outcome::{Class, Verdict};
+use seed::run::{Options, run};
 
 /// What n1 reads in its first boot, how long after the first read that was not well it ends, and how.
 #[derive(Clone, Copy)]

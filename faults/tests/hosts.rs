@@ -10,9 +10,9 @@ use bench::{
     replayed, telling, told,
 };
 use host::{Host, OpenMode};
-use kernel::outcome::Outcome;
-use kernel::workload::Urges;
 use proptest::prelude::*;
+use seed::outcome::Outcome;
+use seed::workload::Urges;
 
 // Processes and power.
 

@@ -11,8 +11,8 @@ use bench::{WAITED, faults, passes, replayed};
 use chatter::{ASKING, DATAGRAM, FAIR, Heard, SHORT, STREAM};
 use chatter::{copies, effects, fault, heard, longest_gap, registry, sent_in, span};
 use host::Style;
-use kernel::run::Options;
 use proptest::prelude::*;
+use seed::run::Options;
 
 /// Nothing of what a fault does is seen without it.
 #[test]

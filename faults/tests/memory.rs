@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use bench::{Told, Toy, WATCHED, fault, faults, ms, passes, registry, replayed, telling, told};
 use host::{Host, Mono, Work};
-use kernel::history::Trace;
-use kernel::outcome::{Line, Outcome};
-use kernel::registry::Registry;
-use kernel::run::{Options, run};
 use proptest::prelude::*;
+use seed::history::Trace;
+use seed::outcome::{Line, Outcome};
+use seed::registry::Registry;
+use seed::run::{Options, run};
 
 const MB: u64 = 1_000_000;
 

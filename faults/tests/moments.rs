@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use bench::{CLASS, Toy, WAITED, ms, passes, registry};
 use host::{Host, OpenMode};
-use kernel::Time;
-use kernel::history::Trace;
-use kernel::outcome::Outcome;
-use kernel::plan::{Plan, When};
-use kernel::registry::Registry;
-use kernel::run::{Options, run};
-use kernel::scenario::Scenario;
 use kernel::shrink::waited;
+use seed::Time;
+use seed::history::Trace;
+use seed::outcome::Outcome;
+use seed::plan::{Plan, When};
+use seed::registry::Registry;
+use seed::run::{Options, run};
+use seed::scenario::Scenario;
 
 /// When the load begins, in nanoseconds.
 const BOOT: Time = 1_000_000_000;

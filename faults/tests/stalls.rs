@@ -4,7 +4,7 @@
 mod bench;
 
 use bench::{Asked, effects, fault, outcome, talker, telling, told};
-use kernel::outcome::Outcome;
+use seed::outcome::Outcome;
 
 /// What n1 saw, in milliseconds.
 fn talks(faults: &str) -> (Outcome, Vec<Asked>) {

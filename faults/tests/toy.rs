@@ -8,9 +8,9 @@ use bench::{
     told,
 };
 use host::{Host, OpenMode};
-use kernel::outcome::Outcome;
-use kernel::registry::Registry;
 use proptest::prelude::*;
+use seed::outcome::Outcome;
+use seed::registry::Registry;
 
 fn outcome(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
     WAITED.outcome(registry, faults, seed)

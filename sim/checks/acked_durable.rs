@@ -19,10 +19,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kernel::check::{Check, Excused, Fact, Finding, View};
-use kernel::event::{ClientEvent, OpEnd};
-use kernel::evidence::{Evidence, MistakeKind};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Excused, Fact, Finding, View};
+use seed::event::{ClientEvent, OpEnd};
+use seed::evidence::{Evidence, MistakeKind};
+use seed::registry::CheckWord;
 
 use crate::always;
 use crate::client_history::{ByClient, Level};

@@ -18,9 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker::Place;
 use broker::event::{BrokerEvent, RecordEvent};
-use kernel::check::{Check, Conclusion, Excused, Fact, Finding, View};
-use kernel::evidence::{Evidence, MistakeKind};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Conclusion, Excused, Fact, Finding, View};
+use seed::evidence::{Evidence, MistakeKind};
+use seed::registry::CheckWord;
 
 use crate::heirs::Heirs;
 use crate::offsets_unique_and_gapless::place_of;

@@ -8,10 +8,10 @@
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::event::KernelEvent;
-use kernel::registry::CheckWord;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::event::KernelEvent;
+use seed::registry::CheckWord;
 
 use crate::latency::{quantiles, rate};
 use crate::{ends_load, enters, measured, plain};

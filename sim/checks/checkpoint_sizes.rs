@@ -3,8 +3,8 @@
 //! Ignite 3; the 84,000 to 112,000 pages of the report `datastreamer`.
 
 use grid::event::GridEvent;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::{always, node, plain};
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use judge::Datum;
 use judge::recorded::Kind;
-use kernel::Time;
 use programs::{HistoryEvent, Request};
+use seed::Time;
 
 pub(crate) use check::{ByClient, HistoryCheck, Level};
 

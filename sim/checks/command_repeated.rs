@@ -4,8 +4,8 @@
 //! Each node that meets the repetition in its log counts. What follows the blackout does not count;
 //! that nothing is done twice is the business of `exactly_once`.
 
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 use store::event::StoreEvent;
 
 use crate::{seen, sometimes};

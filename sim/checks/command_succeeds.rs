@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use kernel::check::{Check, Conclusion, Fact, Finding, View};
-use kernel::event::{ClientEvent, OpEnd};
-use kernel::registry::CheckWord;
 use programs::ProgramEvent;
+use seed::check::{Check, Conclusion, Fact, Finding, View};
+use seed::event::{ClientEvent, OpEnd};
+use seed::registry::CheckWord;
 
 use crate::{always, enters, plain};
 

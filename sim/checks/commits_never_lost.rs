@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use broker::Place;
 use broker::event::{BrokerEvent, GroupEvent};
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::evidence::{Evidence, MistakeKind};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::evidence::{Evidence, MistakeKind};
+use seed::registry::CheckWord;
 
 use crate::{always, enters, plain};
 

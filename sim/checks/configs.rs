@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use kernel::check::Fact;
 use raft_driver::event::RaftEvent;
+use seed::check::Fact;
 
 /// A configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 //! model is inferred from the operations, and is checked for what `judge` checks by default: serializability
 //! for transactions, for example. Setting `check.consistency` adds this check to a scenario.
 
-use kernel::check::Check;
-use kernel::registry::CheckWord;
+use seed::check::Check;
+use seed::registry::CheckWord;
 
 use crate::client_history::{HistoryCheck, Level};
 use crate::{always, none};

@@ -12,8 +12,8 @@
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::in_sync::InSync;
 use crate::partition::{Places, at, begins_anew, harmed};

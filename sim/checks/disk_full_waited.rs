@@ -4,9 +4,9 @@
 //!
 //! The end of the wait counts, not its beginning. What follows the blackout does not count.
 
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 
 use crate::{seen, sometimes};
 

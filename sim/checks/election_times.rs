@@ -11,10 +11,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::{death, measured, plain};
 

@@ -17,11 +17,11 @@
 
 use std::collections::BTreeMap;
 
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::event::KernelEvent;
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::event::KernelEvent;
+use seed::registry::CheckWord;
 
 use crate::configs::Configs;
 use crate::{death, measured, plain};

@@ -10,9 +10,9 @@
 
 use std::collections::BTreeMap;
 
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::evidence::Evidence;
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
 use store::event::StoreEvent;
 
 use crate::{always, node, plain};

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use broker::Place;
 use broker::event::RecordEvent;
-use kernel::Time;
-use kernel::check::{Fact, View};
+use seed::Time;
+use seed::check::{Fact, View};
 
 use crate::{ends_load, enters};
 

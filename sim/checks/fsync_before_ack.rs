@@ -11,9 +11,9 @@
 
 use std::collections::BTreeMap;
 
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::{RaftEvent, wal_file};
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::{always, node, of_group, plain};
 

@@ -10,11 +10,11 @@
 //! acknowledge nothing. Source: Bronson et al., Metastable Failures in Distributed Systems (2021).
 
 use host::unit::{Ratio, parse_ratio, show_ratio};
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Instants, Measure, Standing, Unit, View};
-use kernel::event::{ClientEvent, KernelEvent, OpEnd};
-use kernel::evidence::Evidence;
-use kernel::registry::CheckWord;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Instants, Measure, Standing, Unit, View};
+use seed::event::{ClientEvent, KernelEvent, OpEnd};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
 
 use crate::eventually;
 

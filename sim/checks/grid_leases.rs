@@ -6,9 +6,9 @@ use std::any::Any;
 
 use grid::event::{GridEvent, Severity, logged};
 use host::Event;
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::{measured, plain};
 

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use grid::event::GridEvent;
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::{measured, plain};
 

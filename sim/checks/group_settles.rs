@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use broker::Place;
 use broker::event::GroupEvent;
-use kernel::check::{Check, Fact, Finding, Standing, View};
-use kernel::evidence::Evidence;
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, Standing, View};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
 
 use crate::{enters, eventually, plain};
 

@@ -11,8 +11,8 @@
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::partition::{Places, Since, at, begins_anew};
 use crate::{always, node, plain};

@@ -12,9 +12,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::event::{BrokerEvent, RecordEvent};
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::evidence::Evidence;
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
 
 use crate::offsets_unique_and_gapless::place_of;
 use crate::partition::{Places, at, begins_anew};

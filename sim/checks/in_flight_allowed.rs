@@ -3,8 +3,8 @@
 //! out: clients that do not stream. Source: the formula of the report `datastreamer`.
 
 use grid::stream::StreamEvent;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::{always, plain};
 

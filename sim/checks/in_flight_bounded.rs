@@ -8,9 +8,9 @@
 //! `MaxInflightBytes` came after a leader that ran out of memory.
 
 use host::unit::{Size, parse_size, show_size};
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::{always, node};
 

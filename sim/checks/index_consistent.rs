@@ -3,9 +3,9 @@
 //! index that is still being built.
 
 use grid::event::GridEvent;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::evidence::Evidence;
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
 
 use crate::{always, node, plain};
 

@@ -7,8 +7,8 @@
 use std::cmp::Ordering;
 
 use broker::event::BrokerEvent;
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 
 use crate::isr_shrunk::changes;
 use crate::{seen, sometimes};

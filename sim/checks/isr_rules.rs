@@ -13,8 +13,8 @@
 use std::collections::BTreeSet;
 
 use broker::event::BrokerEvent;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::in_sync::InSync;
 use crate::partition::{Places, Since, at, begins_anew, broker_on, harmed, host_of, list};

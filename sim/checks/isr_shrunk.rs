@@ -8,8 +8,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 
 use crate::partition::{Places, at};
 use crate::{seen, sometimes};

@@ -20,10 +20,10 @@ use std::any::TypeId;
 use std::collections::BTreeMap;
 
 use broker::event::ProducerEvent;
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Hears, Measure, Unit, View};
-use kernel::event::{ClientEvent, OpEnd};
-use kernel::registry::CheckWord;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Hears, Measure, Unit, View};
+use seed::event::{ClientEvent, OpEnd};
+use seed::registry::CheckWord;
 
 use crate::{CLIENTS, KERNEL, ends_load, enters, measured, plain};
 

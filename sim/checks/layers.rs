@@ -6,8 +6,8 @@
 //! of the log: 1.0 is a node that took no snapshot. Left out: amplification over what clients asked
 //! to store, since no fact tells how large a value is; what the device below writes.
 
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::{measured, plain};
 

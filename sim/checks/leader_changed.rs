@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 
 use crate::{seen, sometimes};
 

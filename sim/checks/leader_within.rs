@@ -8,9 +8,9 @@
 use std::time::Duration;
 
 use host::unit::{millis, nanos, parse_duration, show};
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Standing, View};
-use kernel::registry::CheckWord;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Standing, View};
+use seed::registry::CheckWord;
 
 use crate::elections::{Group, Leadership};
 use crate::{enters, eventually};

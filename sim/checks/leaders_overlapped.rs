@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 
 use crate::partition::{Places, at};
 use crate::{death, seen, sometimes};
@@ -49,7 +49,7 @@ fn sees() -> impl FnMut(&Fact<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kernel::event::KernelEvent;
+    use seed::event::KernelEvent;
 
     use super::*;
     use crate::in_sync::tests::{begins, place};

@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 
 use grid::event::GridEvent;
 use host::unit::millis;
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::evidence::Evidence;
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, View};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
 
 use crate::{PARTITIONS, always, death, node, of_group, plain};
 
@@ -214,7 +214,7 @@ impl Check for LeaseExclusive {
 #[cfg(test)]
 mod tests {
     use host::Event;
-    use kernel::event::KernelEvent;
+    use seed::event::KernelEvent;
 
     use super::*;
 

@@ -12,10 +12,10 @@
 use grid::META;
 use grid::event::GridEvent;
 use host::unit::{millis, nanos, parse_duration};
-use kernel::Time;
-use kernel::check::{Check, Conclusion, Fact, Finding, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::Time;
+use seed::check::{Check, Conclusion, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::always;
 

@@ -4,9 +4,9 @@
 //! Each admission counts once, however many reads it let in; their number is the measure
 //! `lease_reads`. What follows the blackout does not count.
 
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 
 use crate::{seen, sometimes};
 

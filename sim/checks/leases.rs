@@ -8,10 +8,10 @@
 
 use std::collections::BTreeMap;
 
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::elections::Gaps;
 use crate::lease_exclusive::{Lease, Leases, true_end};
@@ -109,7 +109,7 @@ impl Check for LeaseGaps {
 
 #[cfg(test)]
 mod tests {
-    use kernel::event::KernelEvent;
+    use seed::event::KernelEvent;
 
     use super::*;
 

@@ -10,11 +10,11 @@ use broker::event::{BrokerEvent, GroupEvent, RecordEvent};
 use grid::event::GridEvent;
 use grid::stream::StreamEvent;
 use host::Event;
-use kernel::check::{Check, Fact, Finding, Hears, View};
-use kernel::event::{ClientEvent, KernelEvent};
-use kernel::registry::{CheckWord, MakeCheck, Property};
 use programs::{HistoryEvent, ProgramEvent};
 use raft_driver::event::RaftEvent;
+use seed::check::{Check, Fact, Finding, Hears, View};
+use seed::event::{ClientEvent, KernelEvent};
+use seed::registry::{CheckWord, MakeCheck, Property};
 use store::event::StoreEvent;
 
 /// Of which types the facts are that a check hears of, and for which of Raft's it has no use: `entries` are
@@ -32,8 +32,8 @@ macro_rules! hears {
         }
     };
     ($($of:ident),*) => {
-        fn hears(&self) -> kernel::check::Hears {
-            kernel::check::Hears::Only(const { &[$(crate::$of),*] })
+        fn hears(&self) -> seed::check::Hears {
+            seed::check::Hears::Only(const { &[$(crate::$of),*] })
         }
     };
 }

@@ -15,10 +15,10 @@
 use std::collections::BTreeMap;
 
 use judge::{Action, Datum, Op, Part, Ruling, Status};
-use kernel::check::{Check, Conclusion, Fact, Finding, View};
-use kernel::event::{ClientEvent, KernelEvent, OpEnd};
-use kernel::evidence::Evidence;
-use kernel::registry::CheckWord;
+use seed::check::{Check, Conclusion, Fact, Finding, View};
+use seed::event::{ClientEvent, KernelEvent, OpEnd};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
 
 use crate::always;
 use crate::client_history::{ByClient, Level};

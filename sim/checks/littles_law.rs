@@ -9,10 +9,10 @@
 //! latency begins. Scenarios under faults do not name it: there, records wait for longer than the
 //! load lasts. A run in which no record completed is vacuous. Source: Little 1961.
 
-use kernel::Time;
-use kernel::check::{Check, Conclusion, Fact, Finding, View};
-use kernel::evidence::Evidence;
-use kernel::registry::CheckWord;
+use seed::Time;
+use seed::check::{Check, Conclusion, Fact, Finding, View};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
 
 use crate::flow::Flow;
 use crate::{always, plain};

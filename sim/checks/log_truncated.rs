@@ -5,8 +5,8 @@
 //! `replicas_equal_below_high_watermark`.
 
 use broker::event::BrokerEvent;
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 
 use crate::{seen, sometimes};
 

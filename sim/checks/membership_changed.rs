@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 
 use crate::configs::Config;
 use crate::{seen, sometimes};

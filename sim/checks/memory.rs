@@ -6,10 +6,10 @@
 //! nodes stood still and are not counted: `collections` are full ones. What a node does not state is
 //! not there; real memory is larger by fragmentation and by all that is small.
 
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::event::KernelEvent;
-use kernel::registry::CheckWord;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::event::KernelEvent;
+use seed::registry::CheckWord;
 
 use crate::{measured, plain};
 

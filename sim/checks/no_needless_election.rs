@@ -13,8 +13,8 @@
 use std::time::Duration;
 
 use host::unit::{millis, nanos, parse_duration};
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::elections::{Excuse, Leadership};
 use crate::{always, enters, node};
@@ -71,8 +71,8 @@ impl Check for NoNeedlessElection {
 #[cfg(test)]
 mod tests {
     use host::Event;
-    use kernel::event::KernelEvent;
     use raft_driver::event::RaftEvent;
+    use seed::event::KernelEvent;
 
     use super::*;
 

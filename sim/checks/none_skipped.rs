@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use broker::Place;
 use broker::event::{BrokerEvent, GroupEvent};
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::evidence::Evidence;
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
 
 use crate::readers::Done;
 use crate::{always, plain};

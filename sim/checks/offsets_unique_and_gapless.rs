@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 
 use broker::Place;
 use broker::event::{BrokerEvent, RecordEvent};
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::partition::{Places, at, begins_anew};
 use crate::runs::{Numbers, Run, Runs};

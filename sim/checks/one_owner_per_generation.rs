@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use broker::Place;
 use broker::event::GroupEvent;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::{always, plain};
 

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use broker::Place;
 use broker::event::BrokerEvent;
-use kernel::check::{Fact, View};
+use seed::check::{Fact, View};
 
 /// Something for each partition.
 pub(crate) type Places<T> = BTreeMap<Place, T>;

@@ -19,10 +19,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::event::{ClientEvent, OpEnd};
-use kernel::evidence::Evidence;
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::event::{ClientEvent, OpEnd};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
 
 use crate::client_history::{ByClient, Level};
 use crate::{always, ends_load};

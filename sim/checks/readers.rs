@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use broker::event::GroupEvent;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::partition::Places;
 use crate::{measured, plain};

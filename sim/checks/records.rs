@@ -9,9 +9,9 @@
 use std::any::TypeId;
 
 use broker::event::{ProducerEvent, RecordEvent};
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Hears, Measure, Unit, View};
-use kernel::registry::CheckWord;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Hears, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::flow::Flow;
 use crate::latency::rate;

@@ -3,9 +3,9 @@
 //! memory. Each is tried again, so a lasting cause is counted again and again. Left out: snapshots that
 //! did not reach a peer, which their sender states.
 
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::{measured, plain};
 

@@ -5,8 +5,8 @@
 //! business of `idempotent_once`.
 
 use broker::event::BrokerEvent;
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 
 use crate::{seen, sometimes};
 

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use grid::stream::StreamEvent;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::event::KernelEvent;
-use kernel::evidence::{Evidence, MistakeKind};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::event::KernelEvent;
+use seed::evidence::{Evidence, MistakeKind};
+use seed::registry::CheckWord;
 
 use crate::{always, plain};
 

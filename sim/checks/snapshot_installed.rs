@@ -3,9 +3,9 @@
 //!
 //! How often, per run, is the measure `snapshots_installed`. Source: Raft, section 7.
 
-use kernel::check::Fact;
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::Fact;
+use seed::registry::CheckWord;
 
 use crate::{seen, sometimes};
 

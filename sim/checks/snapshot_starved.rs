@@ -8,11 +8,11 @@
 
 use std::collections::BTreeMap;
 
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::event::KernelEvent;
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, View};
+use seed::event::KernelEvent;
+use seed::registry::CheckWord;
 
 use crate::{death, plain, sometimes};
 

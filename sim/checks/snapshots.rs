@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::{measured, plain};
 

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use grid::stream::StreamEvent;
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::latency::rate;
 use crate::{enters, measured, plain};

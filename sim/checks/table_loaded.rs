@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 
 use grid::event::GridEvent;
 use grid::stream::StreamEvent;
-use kernel::check::{Check, Fact, Finding, Standing, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::{Check, Fact, Finding, Standing, View};
+use seed::registry::CheckWord;
 
 use crate::{eventually, node, plain};
 

@@ -8,9 +8,9 @@
 //! does in the log. It has no sense, and is absent, where values lie in the log as they came; so are
 //! sizes of tables where there are none on disk. Left out: values that no node encoded.
 
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 use store::event::StoreEvent;
 
 use crate::{measured, plain};

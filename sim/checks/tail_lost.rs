@@ -2,9 +2,9 @@
 //! has not tested what a disk may forget. Judged by the kernel's truth about the disk, not by what
 //! a node notices at its next boot; the blackout at the end of the run does not count.
 
-use kernel::check::Fact;
-use kernel::event::KernelEvent;
-use kernel::registry::CheckWord;
+use seed::check::Fact;
+use seed::event::KernelEvent;
+use seed::registry::CheckWord;
 
 use crate::{seen, sometimes};
 

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use judge::recorded::Kind;
-use kernel::Time;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::event::{ClientEvent, KernelEvent};
-use kernel::evidence::{Evidence, MistakeKind};
-use kernel::registry::CheckWord;
 use programs::{HistoryEvent, ProgramEvent, Request};
+use seed::Time;
+use seed::check::{Check, Fact, Finding, View};
+use seed::event::{ClientEvent, KernelEvent};
+use seed::evidence::{Evidence, MistakeKind};
+use seed::registry::CheckWord;
 
 use crate::client_history::ClientHistory;
 use crate::{measured, plain};

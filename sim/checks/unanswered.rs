@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use kernel::check::{Check, Conclusion, Fact, Finding, Measure, Unit, View};
-use kernel::registry::CheckWord;
 use programs::ProgramEvent;
+use seed::check::{Check, Conclusion, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
 
 use crate::{measured, plain};
 

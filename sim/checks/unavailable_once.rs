@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use grid::event::GridEvent;
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::{always, node, plain};
 

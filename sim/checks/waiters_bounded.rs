@@ -6,9 +6,9 @@
 //! which says so whenever they have grown by 32 over the most that it had in that boot: so many may go
 //! unnoticed. Left out: connections (they are tasks here), bytes (`in_flight_bounded`).
 
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::{always, node};
 
@@ -61,7 +61,7 @@ impl Check for WaitersBounded {
 
 #[cfg(test)]
 mod tests {
-    use kernel::event::KernelEvent;
+    use seed::event::KernelEvent;
 
     use super::*;
 

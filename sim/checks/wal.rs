@@ -5,10 +5,10 @@
 //! durable (which is just before the log is cut) and at the end. Between two looks a log can be
 //! larger by less than a segment.
 
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
-use kernel::event::KernelEvent;
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::event::KernelEvent;
+use seed::registry::CheckWord;
 
 use crate::{measured, plain};
 

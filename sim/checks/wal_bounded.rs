@@ -8,9 +8,9 @@
 //! the report `confman_insights`, whose log grew with the snapshot interval.
 
 use host::unit::{Size, parse_size, show_size};
-use kernel::check::{Check, Fact, Finding, View};
-use kernel::registry::CheckWord;
 use raft_driver::event::RaftEvent;
+use seed::check::{Check, Fact, Finding, View};
+use seed::registry::CheckWord;
 
 use crate::wal::LOG;
 use crate::{always, node};

@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::{Addr, Class, Host, Members, Mono, OpenMode, Style};
-use kernel::doc::{Doc, Problem};
-use kernel::outcome::{Outcome, Verdict};
-use kernel::plan::Plan;
-use kernel::registry::{NoParams, Registry, node, workload};
-use kernel::run::{Options, leak, run};
-use kernel::scenario::Scenario;
-use kernel::workload::{Client, ClientFuture, Load, Urges, Workload};
+use seed::doc::{Doc, Problem};
+use seed::outcome::{Outcome, Verdict};
+use seed::plan::Plan;
+use seed::registry::{NoParams, Registry, node, workload};
+use seed::run::{Options, leak, run};
+use seed::scenario::Scenario;
+use seed::workload::{Client, ClientFuture, Load, Urges, Workload};
 
 pub const CLASS: Class = Class("toy");
 
@@ -50,7 +50,7 @@ impl Load for Lasts {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             client.invoked(0, "nothing", "k", 0);
-            client.returned(0, kernel::event::OpEnd::Ok, 1, 0);
+            client.returned(0, seed::event::OpEnd::Ok, 1, 0);
             let Some(told) = &self.asks else { return std::future::pending().await };
             let clock = client.host.clock();
             for n in 0.. {

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::{Addr, Chunks, Class, Host, Members, Receiver, Sender, Style};
-use kernel::outcome::Outcome;
-use kernel::registry::Registry;
+use seed::outcome::Outcome;
+use seed::registry::Registry;
 
 use crate::bench::{self, Toy, WAITED, ms};
 

@@ -4,10 +4,10 @@
 
 use judge::Ruling;
 use judge::recorded::{Consistency, Dialect, Model, Options, Recording, Report};
-use kernel::check::{Check, CheckSettings, Conclusion, Excused, Fact, Finding, View};
-use kernel::event::ClientEvent;
-use kernel::evidence::{Evidence, MistakeKind};
 use programs::HistoryEvent;
+use seed::check::{Check, CheckSettings, Conclusion, Excused, Fact, Finding, View};
+use seed::event::ClientEvent;
+use seed::evidence::{Evidence, MistakeKind};
 
 use super::ClientHistory;
 use super::explain::{Explanation, Narrator, hint, seconds};

@@ -5,8 +5,8 @@
 
 use judge::Datum;
 use judge::recorded::{Report, Violation};
-use kernel::Time;
-use kernel::evidence;
+use seed::Time;
+use seed::evidence;
 
 use super::prepare::{
     Prepared, are_registers, is_register_read, looks_like_null, may_have_written, written,

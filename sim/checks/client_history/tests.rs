@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use judge::Datum;
 use judge::recorded::{Consistency, Dialect, Kind, Options, Recording};
-use kernel::check::Conclusion;
-use kernel::evidence::MistakeKind;
 use programs::{HistoryEvent, Request};
 use proptest::prelude::*;
+use seed::check::Conclusion;
+use seed::evidence::MistakeKind;
 
 use super::{HistoryCheck, Level};
 
