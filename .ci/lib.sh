@@ -4,6 +4,9 @@
 
 ci_dir=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 
+# The release whose public API must keep compiling.
+release_commit=f94f6b12bab7dc66edc0b58a3c35f3ae8ab6cad7
+
 # fail MESSAGE: prints MESSAGE and exits with 1.
 fail() {
     echo "FAILED   $1" >&2
@@ -16,6 +19,12 @@ need() {
     for tool in "$@"; do
         command -v "$tool" >/dev/null || fail "$0 needs \`$tool\`, which is not on PATH; install it"
     done
+}
+
+# need_commit HASH: fetches the commit if the clone is shallow, and fails if that is impossible.
+need_commit() {
+    git cat-file -e "$1^{commit}" 2>/dev/null || git fetch --quiet --depth 1 origin "$1" ||
+        fail "$0 needs commit $1; use a clone with the full history"
 }
 
 # skip NAME REASON: reports that the check NAME did not run, and appends that to the file $CI_SKIP_LOG if it is set.
