@@ -1,0 +1,189 @@
+//! Measures: what brokers refuse, wait for and do besides, and what a restart costs them. A restart takes
+//! from the boot of the process to the moment at which it serves clients, and reads so many batches of all
+//! its logs to find out where they end; first boots do not count. Tasks are counted by the machinery.
+//!
+//! A run without brokers has none of these. Left out: how long requests wait in a queue, which is in the
+//! latencies that clients see.
+
+use std::collections::BTreeMap;
+
+use broker::event::BrokerEvent;
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::event::KernelEvent;
+use seed::registry::CheckWord;
+
+use crate::common::phase::{ends_load, enters};
+use crate::common::statistics::{quantiles, rate};
+use crate::common::word::{measured, plain};
+
+pub const WORD: CheckWord = measured(
+    "measures what brokers do besides: backpressure_refusals, batches that found the queue of the \
+     group commit busy or full; waits_expired, produce requests whose replicas did not come in \
+     time; watermark_note_p50, watermark_note_p99, how long a request waited for the metadata to \
+     learn a high watermark; spawns_per_second, tasks of the broker with most; recovery_time, from \
+     a restart to service, and recovery_batches, read in it, each at its worst; index_lock_busy, \
+     batches that were not indexed since the index was locked",
+    plain::<Brokers>,
+);
+
+/// A boot that does not serve yet.
+#[derive(Clone, Copy)]
+struct Boot {
+    at: Time,
+    first: bool,
+    batches: u64,
+}
+
+#[derive(Default)]
+struct Brokers {
+    there: bool,
+    refused: u64,
+    expired: u64,
+    lock_busy: u64,
+    notes: Vec<Time>,
+    boots: BTreeMap<usize, Boot>,
+    recovery_time: Option<Time>,
+    recovery_batches: Option<u64>,
+    /// The load's beginning and the tasks of each node up to there; then how many each spawned.
+    load: Option<(Time, Vec<u64>)>,
+    spawned: Option<(Time, u64)>,
+}
+
+impl Brokers {
+    fn hears_broker(&mut self, host: usize, at: Time, event: &BrokerEvent) {
+        self.there = true;
+        match event {
+            BrokerEvent::Refused { why, .. } => {
+                self.refused += u64::from(matches!(*why, "queue_busy" | "queue_full"));
+            }
+            BrokerEvent::WaitExpired { .. } => self.expired += 1,
+            BrokerEvent::IndexLockBusy { .. } => self.lock_busy += 1,
+            BrokerEvent::WatermarkNoted { ns, .. } => self.notes.push(*ns),
+            BrokerEvent::LogOpened { read, .. } => {
+                if let Some(boot) = self.boots.get_mut(&host) {
+                    boot.batches += read;
+                }
+            }
+            BrokerEvent::Serving => self.serves(host, at),
+            _ => {}
+        }
+    }
+
+    fn boots(&mut self, host: usize, at: Time, boot: u32) {
+        self.boots.insert(host, Boot { at, first: boot == 1, batches: 0 });
+    }
+
+    fn serves(&mut self, host: usize, at: Time) {
+        if let Some(boot) = self.boots.remove(&host).filter(|boot| !boot.first) {
+            self.recovery_time = self.recovery_time.max(Some(at - boot.at));
+            self.recovery_batches = self.recovery_batches.max(Some(boot.batches));
+        }
+    }
+
+    /// The load begins or ends; so many tasks has each node spawned.
+    fn counts(&mut self, at: Time, tasks: Vec<u64>) {
+        match &self.load {
+            None => self.load = Some((at, tasks)),
+            Some((began, before)) => {
+                let most = tasks.iter().zip(before).map(|(now, then)| now - then).max();
+                self.spawned = self.spawned.or(Some((at - began, most.unwrap_or(0))));
+            }
+        }
+    }
+
+    fn all(&self) -> Vec<Measure> {
+        if !self.there {
+            return Vec::new();
+        }
+        let one = |name, value, unit| Measure { name, value, unit };
+        let mut out = vec![
+            one("backpressure_refusals", self.refused, Unit::Count),
+            one("waits_expired", self.expired, Unit::Count),
+            one("index_lock_busy", self.lock_busy, Unit::Count),
+        ];
+        let wanted = [("watermark_note_p50", 500), ("watermark_note_p99", 990)];
+        out.extend(quantiles(&self.notes, &wanted));
+        let spawns = self.spawned.map(|(lasted, spawned)| rate(spawned, lasted));
+        out.extend(spawns.map(|value| one("spawns_per_second", value, Unit::Rate)));
+        out.extend(self.recovery_time.map(|value| one("recovery_time", value, Unit::Time)));
+        out.extend(self.recovery_batches.map(|value| one("recovery_batches", value, Unit::Count)));
+        out
+    }
+}
+
+impl Check for Brokers {
+    hears!(KernelEvent, BrokerEvent);
+
+    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+        if let Some(event) = fact.get() {
+            self.hears_broker(fact.host, fact.at, event);
+        } else if let Some(KernelEvent::Booted { boot }) = fact.get() {
+            self.boots(fact.host, fact.at, *boot);
+        } else if enters(fact, "load") || ends_load(fact, view) {
+            let tasks = (0..view.nodes()).map(|host| view.spawned(host)).collect();
+            self.counts(fact.at, tasks);
+        }
+        Ok(())
+    }
+
+    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
+        self.all()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::broker::in_sync::tests::place;
+
+    fn opened(read: u64) -> BrokerEvent {
+        BrokerEvent::LogOpened { place: place(), start: 0, end: 9, torn: 0, read }
+    }
+
+    fn value(check: &Brokers, name: &str) -> Option<u64> {
+        check.all().iter().find(|m| m.name == name).map(|m| m.value)
+    }
+
+    #[test]
+    fn a_restart_is_measured_until_the_broker_serves() {
+        let mut check = Brokers::default();
+        check.boots(0, 0, 1);
+        check.hears_broker(0, 70, &opened(99));
+        check.hears_broker(0, 90, &BrokerEvent::Serving);
+        assert_eq!(value(&check, "recovery_time"), None, "a first boot");
+        for (from, read) in [(100, 7), (200, 3)] {
+            check.boots(0, from, 2);
+            check.hears_broker(0, from + 10, &opened(read));
+            check.hears_broker(0, from + 20, &opened(1));
+            check.hears_broker(0, from + 30 + read, &BrokerEvent::Serving);
+        }
+        assert_eq!(value(&check, "recovery_time"), Some(37));
+        assert_eq!(value(&check, "recovery_batches"), Some(8));
+    }
+
+    #[test]
+    fn refusals_of_the_queue_and_no_others_count() {
+        let mut check = Brokers::default();
+        for why in ["queue_busy", "queue_full", "not_leader"] {
+            check.hears_broker(0, 1, &BrokerEvent::Refused { place: place(), code: 6, why });
+        }
+        assert_eq!(value(&check, "backpressure_refusals"), Some(2));
+        let names = WORD.about;
+        assert!(check.all().iter().all(|m| names.contains(m.name)));
+    }
+
+    #[test]
+    fn the_broker_with_most_tasks_counts() {
+        let mut check = Brokers { there: true, ..Brokers::default() };
+        check.counts(1_000_000_000, vec![10, 30]);
+        check.counts(3_000_000_000, vec![50, 40]);
+        check.counts(9_000_000_000, vec![500, 40]);
+        assert_eq!(value(&check, "spawns_per_second"), Some(20_000));
+    }
+
+    #[test]
+    fn a_run_without_brokers_has_none_of_these() {
+        assert!(Brokers::default().all().is_empty());
+    }
+}

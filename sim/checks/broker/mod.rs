@@ -1,0 +1,39 @@
+//! Checks of the Kafka-compatible broker: partition logs, in-sync replicas, producers and consumer groups.
+
+// Shared by the checks below.
+mod flow;
+mod heirs;
+mod in_sync;
+mod partition;
+mod runs;
+
+cfg_if! {
+    if #[cfg(all())] {
+        mod acked_never_lost;
+        mod brokers;
+        mod commits_never_lost;
+        mod consumer_below_high_watermark;
+        mod deleted_stays_deleted;
+        mod epoch_monotonic;
+        mod group_settles;
+        mod high_watermark_monotonic;
+        mod idempotent_once;
+        mod isr_expanded;
+        mod isr_rules;
+        mod isr_shrunk;
+        mod leader_moved;
+        mod leaders_overlapped;
+        mod littles_law;
+        mod log_truncated;
+        mod no_ack_after_epoch_end;
+        mod none_skipped;
+        mod offsets_unique_and_gapless;
+        mod old_generation_fenced;
+        mod one_owner_per_generation;
+        mod readers;
+        mod records;
+        mod repeated_batch;
+        mod replicas_equal_below_high_watermark;
+        mod unclean_leader;
+    }
+}

@@ -1,0 +1,121 @@
+//! A consumer group skips no record: before it commits an offset, its members have done with every record
+//! before that, from the first one on that any of them read. So a record whose reader died is read by the
+//! next.
+//!
+//! That holds for members that commit what they have done with, and not before. A group that begins at the
+//! end, or whose beginning was removed from the log, counts from where it began, and in a topic that was
+//! deleted and comes back it begins anew. Left out: records that nobody has committed yet.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker::Place;
+use broker::event::{BrokerEvent, GroupEvent};
+use seed::check::{Check, Fact, Finding, View};
+use seed::evidence::Evidence;
+use seed::registry::CheckWord;
+
+use crate::broker::readers::Done;
+use crate::common::word::{always, plain};
+
+pub const WORD: CheckWord = always(
+    "a consumer group has done with every record before it commits an offset behind it",
+    plain::<NoneSkipped>,
+);
+
+#[derive(Default)]
+struct NoneSkipped {
+    done: BTreeMap<(Arc<str>, Place), Done>,
+    /// Records that members processed, repeats included.
+    consumed: u64,
+}
+
+impl NoneSkipped {
+    /// Nobody can do anything with what lies before `start` any more.
+    fn deleted(&mut self, place: &Place, start: i64) {
+        for (_, done) in self.done.iter_mut().filter(|((_, of), _)| of == place) {
+            if let Some(gap) = done.gap(start) {
+                done.add(gap, start);
+            }
+        }
+    }
+
+    fn judge(&mut self, event: &GroupEvent) -> Result<(), String> {
+        match event {
+            GroupEvent::Consumed { place, group, first, end, .. } => {
+                self.consumed += u64::try_from(end - first).unwrap_or(0);
+                self.done.entry((group.clone(), place.clone())).or_default().add(*first, *end);
+            }
+            GroupEvent::Commits { place, group, offset, .. } => {
+                let done = self.done.get(&(group.clone(), place.clone()));
+                if let Some(gap) = done.and_then(|done| done.gap(*offset)) {
+                    return Err(format!(
+                        "{group} commits {offset} of {place}, and nobody has done with {gap}"
+                    ));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Check for NoneSkipped {
+    hears!(BrokerEvent, GroupEvent);
+
+    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+        match fact.get() {
+            Some(BrokerEvent::Deleted { place, .. }) => self.done.retain(|(_, at), _| at != place),
+            Some(
+                BrokerEvent::LogStarts { place, start }
+                | BrokerEvent::LogOpened { place, start: start @ 1.., .. },
+            ) => self.deleted(place, *start),
+            _ => {}
+        }
+        let judged = fact.get().map_or(Ok(()), |event| self.judge(event));
+        judged.map_err(|text| Finding::at(fact.host, text))
+    }
+
+    fn evidence(&self, _: &View<'_>) -> Evidence {
+        // Brokers promise this also in scenarios without a group.
+        match self.consumed {
+            0 => Evidence::default(),
+            consumed => Evidence::default().count(consumed, "records consumed by groups"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_nobody_has_done_with_is_not_committed() {
+        let place: Place = Place::new("t", 0);
+        let group: Arc<str> = "g".into();
+        let mut check = NoneSkipped::default();
+        let done = |first, end| GroupEvent::Consumed {
+            place: place.clone(),
+            group: group.clone(),
+            generation: 1,
+            first,
+            end,
+        };
+        let commits = |offset| GroupEvent::Commits {
+            place: place.clone(),
+            group: group.clone(),
+            generation: 1,
+            offset,
+        };
+        check.judge(&done(10, 20)).unwrap();
+        check.judge(&commits(20)).unwrap();
+        check.judge(&done(25, 30)).unwrap();
+        let skipped = check.judge(&commits(30)).unwrap_err();
+        assert_eq!(skipped, "g commits 30 of t-0, and nobody has done with 20");
+        check.judge(&done(15, 25)).unwrap();
+        check.judge(&commits(30)).unwrap();
+        check.deleted(&place, 35);
+        check.judge(&commits(35)).expect("nobody could");
+        assert!(check.judge(&commits(36)).is_err());
+    }
+}

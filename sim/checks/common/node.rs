@@ -1,0 +1,21 @@
+//! The name of a node, and the end of its process.
+
+use seed::check::Fact;
+use seed::event::KernelEvent;
+
+/// The name of the node with index `host`: `n1` for 0.
+pub(crate) fn node(host: usize) -> String {
+    format!("n{}", host + 1)
+}
+
+/// How the host's process ended, if `fact` ends it.
+pub(crate) fn death(fact: &Fact<'_>) -> Option<&'static str> {
+    match fact.get()? {
+        KernelEvent::Crashed { .. } => Some("crash"),
+        KernelEvent::OutOfMemory { .. } => Some("out-of-memory kill"),
+        KernelEvent::PowerLost { .. } => Some("power loss"),
+        KernelEvent::Exited { .. } => Some("end"),
+        KernelEvent::Panicked { .. } => Some("panic"),
+        _ => None,
+    }
+}

@@ -1,0 +1,42 @@
+//! Constructors for a check's `WORD`, its entry in the registry.
+
+use seed::check::Check;
+use seed::registry::{CheckWord, MakeCheck, Property};
+
+/// An entry without a name. The list in the directory's `mod.rs` names it after its module.
+const fn word(property: Property, about: &'static str, make: MakeCheck) -> CheckWord {
+    CheckWord { word: "", about, claim: property, make }
+}
+
+/// An invariant: it must hold at every moment.
+pub(crate) const fn always(about: &'static str, make: MakeCheck) -> CheckWord {
+    word(Property::Always, about, make)
+}
+
+/// A liveness property: it must come to hold after all faults are healed.
+pub(crate) const fn eventually(about: &'static str, make: MakeCheck) -> CheckWord {
+    word(Property::Eventually, about, make)
+}
+
+/// A situation that some runs of a sweep should reach.
+pub(crate) const fn sometimes(about: &'static str, make: MakeCheck) -> CheckWord {
+    word(Property::Sometimes, about, make)
+}
+
+/// A group of metrics that every run collects.
+pub(crate) const fn measured(about: &'static str, make: MakeCheck) -> CheckWord {
+    word(Property::Measures, about, make)
+}
+
+/// Makes a check that takes no argument.
+pub(crate) fn plain<C: Check + Default + 'static>(
+    argument: Option<&str>,
+) -> Result<Box<dyn Check>, String> {
+    none(argument).map(|()| Box::new(C::default()) as Box<dyn Check>)
+}
+
+/// Fails if the scenario passed an argument to the check.
+pub(crate) fn none(argument: Option<&str>) -> Result<(), String> {
+    let too_much = |text| format!("it takes no argument; `({text})` is too much");
+    argument.map_or(Ok(()), |text| Err(too_much(text)))
+}

@@ -1,0 +1,311 @@
+//! The check of a [`ClientHistory`]: it hands the history to `judge` when the run is over, and turns the
+//! report into a conclusion and evidence. `acked_durable`, `linearizable`, `read_fresh` and `consistent` all
+//! use it for clients that talk to programs; they differ in their [`Level`].
+
+use judge::Ruling;
+use judge::recorded::{Consistency, Dialect, Model, Options, Recording, Report};
+use programs::HistoryEvent;
+use seed::check::{Check, CheckSettings, Conclusion, Excused, Fact, Finding, View};
+use seed::event::{ClientEvent, KernelEvent};
+use seed::evidence::{Evidence, MistakeKind};
+
+use super::explain::{Explanation, Narrator, hint, seconds};
+use super::level::Level;
+use super::prepare::Prepared;
+use super::record::ClientHistory;
+use crate::common::word::none;
+
+/// The search steps that one history may cost: a few seconds.
+const BUDGET: u64 = 50_000_000;
+
+pub(crate) struct HistoryCheck {
+    pub(super) history: ClientHistory,
+    level: Level,
+    model: Option<Model>,
+    /// Whether the scenario has this check only as its node's default.
+    is_default: bool,
+    /// The first key that a built-in client gave up reading back, and its host.
+    unreadable: Option<(usize, String)>,
+    pub(super) evidence: Evidence,
+}
+
+impl HistoryCheck {
+    pub(crate) fn new(level: Level) -> HistoryCheck {
+        HistoryCheck {
+            history: ClientHistory::default(),
+            level,
+            model: None,
+            is_default: false,
+            unreadable: None,
+            evidence: Evidence::default(),
+        }
+    }
+
+    fn report(&self, prepared: &Prepared) -> Result<Report, String> {
+        let mut recording = Recording::new(Dialect::Edn);
+        prepared.entries.iter().try_for_each(|(_, entry)| recording.push(entry.clone()))?;
+        let mut options = Options::default();
+        options.model = self.model;
+        options.consistency = self.level.consistency();
+        options.budget = BUDGET;
+        recording.judge(&options).or_else(|why| {
+            // Kafka's model has its own anomalies in the place of linearizability.
+            options.consistency = None;
+            let usual =
+                recording.judge(&options).ok().filter(|_| self.level == Level::Linearizable);
+            usual.filter(|report| report.model == Model::Kafka).ok_or(why)
+        })
+    }
+
+    /// Judges the history and fills in the evidence. `is_overdue`: the cluster never came back.
+    pub(super) fn judge(
+        &mut self,
+        host_name: &dyn Fn(usize) -> String,
+        is_overdue: bool,
+    ) -> Conclusion {
+        if self.history.is_incomplete || self.history.operations.is_empty() {
+            return Conclusion::Holds;
+        }
+        let prepared = self.history.prepare(self.level == Level::Durable);
+        let report = match self.report(&prepared) {
+            Ok(report) => report,
+            Err(why) => {
+                let advice =
+                    "; for a system that does not promise fresh reads, use --allow-stale-reads";
+                let advice = if why.contains("not checked for being") { advice } else { "" };
+                let text = format!("the clients' history cannot be judged: {why}{advice}");
+                self.evidence = Evidence::default().mistake(MistakeKind::ClientOutput, text);
+                return Conclusion::Holds;
+            }
+        };
+        let narrator = Narrator { history: &self.history, prepared: &prepared, host_name };
+        let mut evidence = self.counts(&report, &prepared);
+        let unread = report.counts.first_unread.and_then(|index| narrator.operation_at(index));
+        let blamed = report.violation.as_ref().map(|violation| narrator.blamed(violation));
+        let doubted = blamed
+            .filter(|op| self.history.may_have_met_unreported_write(&prepared.operations[*op]));
+        let explanation = match (&report.violation, &self.unreadable) {
+            (Some(violation), _) if doubted.is_none() => {
+                Some(narrator.explain(self.level, &report, violation))
+            }
+            (None, Some((host, key))) if self.level == Level::Durable && !is_overdue => {
+                let text = format!(
+                    "the service does not answer reads though all is healed; {} gave up on {key:?}",
+                    host_name(*host)
+                );
+                Some(Explanation { text, hosts: vec![*host], operations: Vec::new() })
+            }
+            _ => None,
+        };
+        let conclusion = if let Some(Explanation { text, hosts, operations }) = explanation {
+            evidence.operations = operations;
+            Conclusion::Violated(Finding { hosts, text })
+        } else if let Some(read) = doubted {
+            Conclusion::Undecided(format!(
+                "{} is a violation unless a failed or killed client run left a write unreported; print an \
+                 \"invoke\" line before each request, or write each value only once",
+                narrator.phrase(read)
+            ))
+        } else if let Some(write) = unread {
+            evidence =
+                evidence.mistake(MistakeKind::NoReadBack, never_read(&narrator, &report, write));
+            Conclusion::Holds
+        } else {
+            undecided(&narrator, &report).map_or(Conclusion::Holds, Conclusion::Undecided)
+        };
+        self.evidence = evidence;
+        conclusion
+    }
+
+    fn counts(&self, report: &Report, prepared: &Prepared) -> Evidence {
+        if self.level == Level::Durable && report.model == Model::Mutex {
+            // A lock leaves nothing to read back.
+            return Evidence::default();
+        }
+        let counts = &report.counts;
+        let mut evidence =
+            Evidence::default().count(counts.writes_acknowledged, "writes acknowledged");
+        evidence = match self.level {
+            Level::Durable => evidence.count(counts.writes_read_back, "read back"),
+            _ if report.verdict == "linearizable" => {
+                evidence.count(counts.reads, "reads linearizable")
+            }
+            _ => evidence.count(counts.reads, "reads consistent"),
+        };
+        if prepared.excused > 0 {
+            let what = "unreported values excused by failed client runs";
+            evidence = evidence.count(prepared.excused as u64, what);
+        }
+        let observes = |f: &str| matches!(f, "cas" | "acquire");
+        let has_observed =
+            counts.reads > 0 || prepared.operations.iter().any(|op| observes(&op.request.f));
+        if self.is_default {
+            evidence
+        } else if counts.writes_acknowledged == 0 {
+            evidence.gap("no write was acknowledged, so there was nothing to check")
+        } else if self.level != Level::Durable && !has_observed {
+            let level = self.level.word();
+            evidence
+                .gap(format!("no client read a key that was written, so any history is {level}"))
+        } else {
+            evidence
+        }
+    }
+}
+
+fn never_read(narrator: &Narrator<'_>, report: &Report, write: usize) -> String {
+    let counts = &report.counts;
+    let advice = match report.model {
+        Model::Queue => "`drain` the queue, or `dequeue` until it gets null",
+        Model::Kafka => "`poll` every partition to its end",
+        _ => {
+            "print a read of every key that was written (null if it is missing) before it writes to it"
+        }
+    };
+    format!(
+        "{} of {} acknowledged writes were never read back, first {}; with WAVETANK_PHASE=after a client \
+         must {advice}",
+        counts.writes_acknowledged.saturating_sub(counts.writes_read_back),
+        counts.writes_acknowledged,
+        narrator.phrase(write)
+    )
+}
+
+/// Why a history without a violation is no pass either.
+fn undecided(narrator: &Narrator<'_>, report: &Report) -> Option<String> {
+    let prepared = narrator.prepared;
+    if let Some(read) = prepared.unexcused {
+        return Some(format!(
+            "no client reported writing the value of {}{}, and failed or killed client runs do not account \
+             for it (unreported values: {}); print an \"invoke\" line before each request, and flush stdout",
+            narrator.phrase(read),
+            hint(&prepared.operations[read].output),
+            prepared.excused
+        ));
+    }
+    let checked_something = report.counts.writes_acknowledged + report.counts.reads > 0;
+    // The first note says what was checked for; any others say what was in the way.
+    let why = match report.notes.get(1..) {
+        Some(remarks @ [_, ..]) => remarks.join("; "),
+        _ => "use more keys, fewer concurrent clients, or values that are each written once"
+            .to_string(),
+    };
+    let operations = prepared.operations.len();
+    let is_undecided = report.ruling == Ruling::Unknown && checked_something;
+    is_undecided
+        .then(|| format!("the history of {operations} operations could not be decided: {why}"))
+}
+
+/// Looks a setting's value up among `judge`'s names.
+fn named<T: Copy>(all: &[(&str, T)], key: &str, word: Option<&str>) -> Result<Option<T>, String> {
+    let Some(word) = word else { return Ok(None) };
+    let words: Vec<&str> = all.iter().map(|(word, _)| *word).collect();
+    let found = all.iter().find(|(known, _)| *known == word).map(|(_, value)| Some(*value));
+    found.ok_or_else(|| format!("there is no {key} `{word}`; choose one of {}", words.join(", ")))
+}
+
+impl Check for HistoryCheck {
+    hears!(ClientEvent, HistoryEvent);
+
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+        self.model = named(Model::ALL, "model", settings.model.as_deref())?;
+        self.is_default = settings.is_default;
+        if let Level::Configured(consistency) = &mut self.level {
+            *consistency = named(Consistency::ALL, "consistency", settings.consistency.as_deref())?;
+            if *consistency == Some(Consistency::Durable) {
+                return Err(
+                    "durability is the check `acked_durable`; add it to `always`".to_string()
+                );
+            }
+        }
+        // An empty history shows whether the model has this consistency.
+        self.model.map_or(Ok(()), |_| self.report(&self.history.prepare(false)).map(drop))
+    }
+
+    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+        if let Some(event) = fact.get::<HistoryEvent>() {
+            self.history.record(fact.host, fact.at, event);
+        } else if let Some(ClientEvent::ReadBackFailed { key, .. }) = fact.get() {
+            self.unreadable.get_or_insert_with(|| (fact.host, key.clone()));
+        }
+        Ok(())
+    }
+
+    fn conclude(&mut self, view: &View<'_>) -> Conclusion {
+        self.judge(&|host| view.name(host).to_string(), view.overdue())
+    }
+
+    fn evidence(&self, view: &View<'_>) -> Evidence {
+        let evidence = self.evidence.clone();
+        // The final fault restarts a server that hangs, so the read-back does not show it.
+        let stalled =
+            view.instants().load_ended.and_then(|ended| self.history.stalled_since(ended));
+        if let Some(since) = stalled.filter(|_| !view.faults_had_effect() && !self.is_default) {
+            return evidence.gap(format!(
+                "no operation succeeded from {} to the end of the load, though no fault was injected; did \
+                 the server hang or exit?",
+                seconds(since)
+            ));
+        }
+        if matches!(self.level, Level::Configured(_)) && self.history.operations.is_empty() {
+            return evidence
+                .gap("`consistent` checks the operations that clients print, and there were none");
+        }
+        evidence
+    }
+}
+
+/// One check word for two kinds of clients. Clients of built-in nodes know the version of each value, and
+/// `versioned` checks them as the run goes. The history of the other clients goes to `judge`.
+pub(crate) struct ByClient<V> {
+    versioned: V,
+    judged: HistoryCheck,
+}
+
+impl<V: Check + Default + 'static> ByClient<V> {
+    /// Makes the check, which takes no argument.
+    pub(crate) fn make(argument: Option<&str>, level: Level) -> Result<Box<dyn Check>, String> {
+        none(argument)?;
+        Ok(Box::new(ByClient { versioned: V::default(), judged: HistoryCheck::new(level) }))
+    }
+}
+
+impl<V: Check> Check for ByClient<V> {
+    hears!(KernelEvent, ClientEvent, HistoryEvent);
+
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+        self.judged.configure(settings)
+    }
+
+    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+        if self.judged.history.has_client(fact.host) || fact.get::<HistoryEvent>().is_some() {
+            self.judged.observe(fact, view)
+        } else {
+            self.versioned.observe(fact, view)
+        }
+    }
+
+    fn conclude(&mut self, view: &View<'_>) -> Conclusion {
+        match (self.judged.conclude(view), self.versioned.conclude(view)) {
+            (violated @ Conclusion::Violated(_), _) | (_, violated @ Conclusion::Violated(_)) => {
+                violated
+            }
+            (Conclusion::Holds, other) | (other, _) => other,
+        }
+    }
+
+    fn evidence(&self, view: &View<'_>) -> Evidence {
+        if self.judged.history.runs.is_empty() {
+            return self.versioned.evidence(view);
+        }
+        self.judged.evidence(view)
+    }
+
+    fn reads_back(&self) -> bool {
+        self.versioned.reads_back()
+    }
+
+    fn excused(&self) -> Option<Excused> {
+        self.versioned.excused()
+    }
+}

@@ -1,0 +1,202 @@
+//! States a violation in the clients' terms: their keys and values, their hosts, and virtual times.
+//!
+//! A sentence starts with the kind of violation and has its details after a semicolon, because sweeps group
+//! failures by the text before the semicolon.
+
+use judge::Datum;
+use judge::recorded::{Report, Violation};
+use seed::Time;
+use seed::evidence;
+
+use super::level::Level;
+use super::prepare::{
+    Prepared, are_registers, is_register_read, looks_like_null, may_have_written, written,
+};
+use super::record::{ClientHistory, Operation};
+
+const STALE_READ: &str = "stale read";
+
+/// Describes the operations of one history.
+pub(super) struct Narrator<'a> {
+    pub history: &'a ClientHistory,
+    pub prepared: &'a Prepared,
+    pub host_name: &'a dyn Fn(usize) -> String,
+}
+
+/// A violation for people.
+pub(super) struct Explanation {
+    pub text: String,
+    /// The host of the blamed operation first.
+    pub hosts: Vec<usize>,
+    pub operations: Vec<evidence::Operation>,
+}
+
+/// Virtual time as `2.301 s`.
+pub(super) fn seconds(ns: Time) -> String {
+    format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
+}
+
+impl Narrator<'_> {
+    /// `c1's write "k" = 1 at 2.301 s`, by the time of its completion.
+    pub(super) fn phrase(&self, index: usize) -> String {
+        let operation = &self.prepared.operations[index];
+        let at = operation.completed.unwrap_or(operation.invoked);
+        let text = operation.request.describe_result(operation.kind, &operation.output);
+        format!("{}'s {text} at {}", (self.host_name)(self.host(index)), seconds(at.at_ns))
+    }
+
+    /// The operation whose event has this `:index`.
+    pub(super) fn operation_at(&self, index: i64) -> Option<usize> {
+        Some(self.prepared.entries.get(usize::try_from(index).ok()?)?.0)
+    }
+
+    /// The operation whose result cannot be explained.
+    pub(super) fn blamed(&self, violation: &Violation) -> usize {
+        let failing =
+            violation.around.iter().find(|bar| bar.failing).map(|bar| bar.id.parse().ok());
+        let index = failing.flatten().or(violation.op.as_i64());
+        index.and_then(|index| self.operation_at(index)).unwrap_or_default()
+    }
+
+    fn host(&self, index: usize) -> usize {
+        self.history.runs[self.prepared.operations[index].run].host
+    }
+
+    pub(super) fn explain(
+        &self,
+        level: Level,
+        report: &Report,
+        violation: &Violation,
+    ) -> Explanation {
+        let named = |id: &str| self.operation_at(id.parse().ok()?);
+        let blamed = self.blamed(violation);
+        let counts = &report.counts;
+        let headline = |otherwise: &str| match level {
+            Level::Durable if counts.writes_lost > 0 => format!(
+                "acknowledged writes lost: {} of {}",
+                counts.writes_lost, counts.writes_acknowledged
+            ),
+            _ => otherwise.to_string(),
+        };
+        if let Some((kind, details, related)) = self.bad_read(blamed) {
+            let kind = if kind == STALE_READ { headline(kind) } else { kind.to_string() };
+            return self.explanation(format!("{kind}; {details}"), blamed, &related, false);
+        }
+        let anomalies = match violation.anomalies.as_slice() {
+            [] => String::new(),
+            names => format!(" ({})", names.join(", ")),
+        };
+        let kind =
+            format!("the {} history is not {}{anomalies}", report.model.word(), level.word());
+        let name_operation = |line: &String| {
+            let rename = |line: String, name: &&str| {
+                line.replace(&format!("{name} by "), &format!("{name} in operation "))
+            };
+            violation.anomalies.iter().fold(line.trim().to_string(), rename)
+        };
+        let lines: Vec<String> = violation.lines.iter().map(name_operation).collect();
+        let text = format!("{}; {}: {}", headline(&kind), self.phrase(blamed), lines.join("; "));
+        let around: Vec<usize> = violation.around.iter().filter_map(|bar| named(&bar.id)).collect();
+        // The judge's own lines refer to operations by their `:index`.
+        self.explanation(text, blamed, &around, !violation.anomalies.is_empty())
+    }
+
+    /// If one read of a register shows the violation by itself: its kind, details, and the writes involved.
+    fn bad_read(&self, blamed: usize) -> Option<(&'static str, String, Vec<usize>)> {
+        let operations = &self.prepared.operations;
+        let read = &operations[blamed];
+        if !is_register_read(&read.request) || !are_registers(operations) {
+            return None;
+        }
+        let writes = || {
+            let on_key = |op: &Operation| op.request.key == read.request.key;
+            operations
+                .iter()
+                .enumerate()
+                .filter(move |(_, op)| on_key(op) && written(&op.request).is_some())
+        };
+        let wrote_it = |op: &Operation| written(&op.request) == Some(&read.output);
+        let earlier = |op: &Operation| Some(op.invoked) < read.completed;
+        let sources: Vec<_> = writes()
+            .filter(|(_, op)| wrote_it(op) && earlier(op) && may_have_written(op))
+            .collect();
+        let newer =
+            writes().filter(|(_, op)| may_have_written(op) && !wrote_it(op) && op.precedes(read));
+        let newer = newer.max_by_key(|(_, op)| op.completed);
+        let read_phrase = self.phrase(blamed);
+        if sources.is_empty() && read.output != Datum::Absent {
+            let failed = writes().find(|(_, op)| wrote_it(op) && !may_have_written(op));
+            let related = newer.iter().chain(&failed).map(|(index, _)| *index).collect();
+            if let Some((write, _)) = failed {
+                let details = format!(
+                    "{read_phrase} returned the value of {} (after a timeout a client must print \"info\", \
+                     not \"fail\")",
+                    self.phrase(write)
+                );
+                return Some(("a failed write took effect", details, related));
+            }
+            let why = match writes().find(|(_, op)| wrote_it(op)) {
+                Some(_) => {
+                    "before any client invoked a write of it (print \"invoke\" before the request)"
+                }
+                None if newer.is_none() => {
+                    "which no client wrote (keys that clients write must start empty)"
+                }
+                None => "which no client wrote",
+            };
+            let details = format!("{read_phrase}, {why}{}", hint(&read.output));
+            return Some(("a read returned an unwritten value", details, related));
+        }
+        let (write, newer) = newer?;
+        if !sources.iter().all(|(_, source)| source.precedes(newer)) {
+            return None;
+        }
+        let details = format!("{} was acknowledged before {read_phrase}", self.phrase(write));
+        let related = [write].into_iter().chain(sources.last().map(|(index, _)| *index)).collect();
+        Some((STALE_READ, details, related))
+    }
+
+    /// The sentence with the operations behind it. `numbered` puts each one's `:index` before it.
+    pub(super) fn explanation(
+        &self,
+        text: String,
+        blamed: usize,
+        related: &[usize],
+        numbered: bool,
+    ) -> Explanation {
+        let operations = &self.prepared.operations;
+        let first_excuse = operations.len() - self.prepared.excused;
+        let mut involved: Vec<usize> =
+            related.iter().copied().filter(|op| *op < first_excuse).collect();
+        involved.push(blamed);
+        involved.sort_by_key(|op| (operations[*op].invoked, *op));
+        involved.dedup();
+        let mut hosts = vec![self.host(blamed)];
+        for host in involved.iter().map(|op| self.host(*op)) {
+            if !hosts.contains(&host) {
+                hosts.push(host);
+            }
+        }
+        let show = |index: &usize| {
+            let operation = &operations[*index];
+            let mut shown = evidence::Operation::default();
+            shown.host = (self.host_name)(self.host(*index));
+            shown.invoked_ns = operation.invoked.at_ns;
+            shown.completed_ns = operation.completed.map(|instant| instant.at_ns);
+            shown.text = operation.request.describe_result(operation.kind, &operation.output);
+            let position = self.prepared.entries.iter().position(|(op, _)| op == index);
+            if let Some(position) = position.filter(|_| numbered) {
+                shown.text = format!("{position}: {}", shown.text);
+            }
+            shown.blamed = *index == blamed;
+            shown.is_final = self.history.runs[operation.run].is_final;
+            shown
+        };
+        Explanation { text, hosts, operations: involved.iter().map(show).collect() }
+    }
+}
+
+/// Advice for a value that probably stands for a missing key.
+pub(super) fn hint(value: &Datum) -> &'static str {
+    if looks_like_null(value) { " (if the key is missing, the client must print null)" } else { "" }
+}

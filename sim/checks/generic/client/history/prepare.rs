@@ -1,0 +1,253 @@
+//! Turns a [`ClientHistory`] into the events of a Jepsen history. Two rules keep the result free of false
+//! alarms:
+//!
+//! - A key that no client wrote may hold anything, so its reads are left out.
+//! - A client that reports writes after the fact cannot report the one that was in flight when it failed or
+//!   was killed. Each such run excuses one value that was read and never reported, by way of an `info` write.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use judge::Datum;
+use judge::recorded::{Entry, Kind};
+use programs::Request;
+use seed::Time;
+
+use super::record::{ClientHistory, Instant, Operation};
+
+/// A history that is ready for `judge`.
+pub(super) struct Prepared {
+    /// The operations that are judged, followed by the writes that excuse unreported values.
+    pub operations: Vec<Operation>,
+    /// The events in order, each with the index of its operation. An event's `:index` is its position.
+    pub entries: Vec<(usize, Entry)>,
+    /// How many of the last operations are excuses.
+    pub excused: usize,
+    /// The first read of an unreported value that the failed runs before it do not account for.
+    pub unexcused: Option<usize>,
+}
+
+/// The value that a write, a compare-and-set or a delete leaves in its key.
+pub(super) fn written(request: &Request) -> Option<&Datum> {
+    match (request.f.as_str(), &request.input) {
+        ("write" | "put", value) => Some(value),
+        ("delete", _) => Some(&Datum::Absent),
+        ("cas", Datum::List(pair)) => pair.get(1),
+        _ => None,
+    }
+}
+
+/// The value that an operation found in its key: a read's result, or what a successful cas expected.
+pub(super) fn observed(operation: &Operation) -> Option<&Datum> {
+    match (&operation.request.input, operation.kind) {
+        (_, Kind::Ok) if is_register_read(&operation.request) => Some(&operation.output),
+        (Datum::List(pair), Kind::Ok)
+            if operation.request.f == "cas" && may_have_written(operation) =>
+        {
+            pair.first()
+        }
+        _ => None,
+    }
+}
+
+/// Whether it is a write, a delete or a cas that may have changed its key.
+pub(super) fn may_have_written(operation: &Operation) -> bool {
+    let has_failed = operation.kind == Kind::Fail || operation.output == Datum::Bool(false);
+    written(&operation.request).is_some() && !has_failed
+}
+
+/// Whether a value is what clients commonly print, by mistake, for a missing key.
+pub(super) fn looks_like_null(value: &Datum) -> bool {
+    let spellings = ["", "nil", "(nil)", "None", "null", "undefined"];
+    matches!(value, Datum::Text(text) if spellings.contains(&text.as_str()))
+}
+
+pub(super) fn is_register_read(request: &Request) -> bool {
+    matches!(request.f.as_str(), "read" | "get")
+}
+
+/// Whether every operation reads or writes one register.
+pub(super) fn are_registers(operations: &[Operation]) -> bool {
+    operations.iter().all(|op| is_register_read(&op.request) || written(&op.request).is_some())
+}
+
+impl ClientHistory {
+    /// The history as it is judged, one map of EDN for each event, with the time of each.
+    pub(crate) fn edn(&self) -> Vec<(Time, String)> {
+        let entries = self.prepare(false).entries;
+        entries.iter().map(|(_, entry)| (entry.time_ns.unwrap_or_default(), entry.edn())).collect()
+    }
+
+    /// `for_durability` also leaves out final reads that follow a final write, which say nothing of what
+    /// survived the final fault.
+    pub(super) fn prepare(&self, for_durability: bool) -> Prepared {
+        let operations = self.operations.clone();
+        let mut prepared =
+            Prepared { operations, entries: Vec::new(), excused: 0, unexcused: None };
+        if are_registers(&self.operations) {
+            let writes = self.operations.iter().filter(|op| written(&op.request).is_some());
+            let keys: BTreeSet<_> = writes.map(|op| &op.request.key).collect();
+            prepared
+                .operations
+                .retain(|op| op.request.key.is_none() || keys.contains(&op.request.key));
+            if for_durability {
+                self.drop_reads_of_rewritten_keys(&mut prepared.operations);
+            }
+            if self.operations.iter().any(|op| op.is_backdated) {
+                self.excuse_unreported_values(&mut prepared);
+            }
+        }
+        prepared.entries = self.entries(&prepared.operations);
+        prepared
+    }
+
+    fn drop_reads_of_rewritten_keys(&self, operations: &mut Vec<Operation>) {
+        let mut rewritten: BTreeMap<&Option<Datum>, Instant> = BTreeMap::new();
+        for write in
+            self.operations.iter().filter(|op| self.runs[op.run].is_final && may_have_written(op))
+        {
+            let at = write.completed.filter(|_| write.is_backdated).unwrap_or(write.invoked);
+            rewritten.entry(&write.request.key).or_insert(at);
+        }
+        operations.retain(|op| {
+            let is_late = rewritten.get(&op.request.key).is_some_and(|at| Some(*at) < op.completed);
+            !(is_late && is_register_read(&op.request))
+        });
+    }
+
+    /// The runs during the load that failed or were killed, with their starts.
+    fn failed_runs(&self) -> Vec<(usize, Instant)> {
+        let failed = self
+            .runs
+            .iter()
+            .enumerate()
+            .filter(|(_, run)| !run.is_final && run.exit_code != Some(0));
+        failed.map(|(index, run)| (index, run.started)).collect()
+    }
+
+    /// Whether a write that a failed run never reported could explain this operation's result, although no
+    /// value shows it: the key's values repeat, the key may have been deleted, or a cas did not swap.
+    pub(super) fn may_have_met_unreported_write(&self, operation: &Operation) -> bool {
+        let is_earlier =
+            |(run, at): &(usize, Instant)| *run != operation.run && Some(*at) < operation.completed;
+        if !operation.is_backdated || !self.failed_runs().iter().any(is_earlier) {
+            return false;
+        }
+        let writes =
+            self.operations.iter().filter_map(|op| Some((&op.request.key, written(&op.request)?)));
+        match observed(operation) {
+            None => operation.request.f == "cas",
+            Some(Datum::Absent) => writes.into_iter().any(|(_, value)| *value == Datum::Absent),
+            Some(found) => {
+                let values: Vec<_> = writes
+                    .filter(|(key, _)| **key == operation.request.key)
+                    .map(|(_, v)| v)
+                    .collect();
+                values.contains(&found)
+                    && values.iter().collect::<BTreeSet<_>>().len() < values.len()
+            }
+        }
+    }
+
+    fn excuse_unreported_values(&self, prepared: &mut Prepared) {
+        let failed_runs = self.failed_runs();
+        let mut excuses = Vec::new();
+        for (read, value) in unreported_values(&prepared.operations) {
+            let operation = &prepared.operations[read];
+            let available = failed_runs.partition_point(|(_, at)| Some(*at) < operation.completed);
+            if available == 0 {
+                continue;
+            }
+            if excuses.len() >= available || looks_like_null(value) {
+                prepared.unexcused.get_or_insert(read);
+            }
+            // Which run wrote which value is unknown, so every excuse starts with the earliest.
+            let (run, invoked) = failed_runs[0];
+            let key = operation.request.key.clone();
+            let mut request = Request::new("write", key, value.clone());
+            request.process = format!("excuse {}", excuses.len());
+            excuses.push(Operation {
+                run,
+                request: Arc::new(request),
+                kind: Kind::Info,
+                output: Datum::Absent,
+                invoked,
+                completed: None,
+                is_backdated: false,
+            });
+        }
+        prepared.excused = excuses.len();
+        prepared.operations.extend(excuses);
+    }
+
+    fn entries(&self, operations: &[Operation]) -> Vec<(usize, Entry)> {
+        let mut events: Vec<(Instant, bool, usize)> = Vec::new();
+        for (index, operation) in operations.iter().enumerate() {
+            events.push((operation.invoked, false, index));
+            events.extend(operation.completed.map(|completed| (completed, true, index)));
+        }
+        events.sort_unstable();
+        let processes = processes(operations);
+        // The `:index` of the latest acknowledged operation of each chain. A chain's operations are all
+        // invoked at the start of their run, and the sort keeps them in the order in which they were printed.
+        let mut chain_ends = BTreeMap::new();
+        let mut entries = Vec::with_capacity(events.len());
+        for (position, (instant, is_completion, index)) in (0..).zip(events) {
+            let operation = &operations[index];
+            let request = &operation.request;
+            let kind = if is_completion { operation.kind } else { Kind::Invoke };
+            let mut entry = Entry::new(kind, &request.f);
+            entry.process = Some(processes[index].to_string());
+            entry.key.clone_from(&request.key);
+            let has_result = request.is_read() || operation.output != Datum::Absent;
+            let value =
+                if kind == Kind::Ok && has_result { &operation.output } else { &request.input };
+            entry.value = value.clone();
+            entry.index = Some(position);
+            entry.time_ns = Some(instant.at_ns);
+            entry.is_final = self.runs[operation.run].is_final;
+            if let Some(chain) = operation.chain().filter(|_| !is_completion) {
+                entry.after = chain_ends.get(&chain).copied();
+                if operation.kind == Kind::Ok {
+                    chain_ends.insert(chain, position);
+                }
+            }
+            entries.push((index, entry));
+        }
+        entries
+    }
+}
+
+/// Each value that was observed in a key and that no client reported writing there, with the operation that
+/// observed it first, in order of completion.
+fn unreported_values(operations: &[Operation]) -> Vec<(usize, &Datum)> {
+    let writes = operations.iter().filter(|op| may_have_written(op));
+    let mut known: BTreeSet<_> =
+        writes.filter_map(|op| Some((&op.request.key, written(&op.request)?))).collect();
+    let mut found: Vec<_> =
+        operations.iter().enumerate().filter_map(|(i, op)| Some((i, observed(op)?))).collect();
+    found.sort_by_key(|(read, _)| operations[*read].completed);
+    found.retain(|(read, value)| {
+        **value != Datum::Absent && known.insert((&operations[*read].request.key, value))
+    });
+    found
+}
+
+/// The Jepsen process of each operation. A process has one operation at a time and none after an `info`,
+/// and the names that clients give theirs are unique only within a run.
+fn processes(operations: &[Operation]) -> Vec<usize> {
+    let mut live: BTreeMap<(usize, &str), usize> = BTreeMap::new();
+    let mut count = 0;
+    let mut numbers = Vec::with_capacity(operations.len());
+    for operation in operations {
+        let name = (operation.run, operation.request.process.as_str());
+        let known = if operation.is_backdated { None } else { live.remove(&name) };
+        let number = known.unwrap_or(count);
+        count = count.max(number + 1);
+        if !operation.is_backdated && operation.kind != Kind::Info {
+            live.insert(name, number);
+        }
+        numbers.push(number);
+    }
+    numbers
+}

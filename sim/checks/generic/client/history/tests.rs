@@ -1,0 +1,283 @@
+//! Histories built event by event, and what each level of the check concludes from them. Host numbers
+//! are those of the clients, `c1` and up. The same rules are tested end to end, with client programs, in
+//! `sim/tests/clients.rs`.
+
+use std::sync::Arc;
+
+use judge::Datum;
+use judge::recorded::{Consistency, Dialect, Kind, Options, Recording};
+use programs::{HistoryEvent, Request};
+use proptest::prelude::*;
+use seed::check::Conclusion;
+use seed::evidence::MistakeKind;
+
+use super::check::HistoryCheck;
+use super::level::Level;
+
+/// Events of clients, one millisecond apart.
+#[derive(Default)]
+struct Script(Vec<(usize, HistoryEvent)>);
+
+fn request(f: &str, input: Datum) -> Arc<Request> {
+    Arc::new(Request::new(f, Some(Datum::Text("k".into())), input))
+}
+
+fn datum(value: Option<i64>) -> Datum {
+    value.map_or(Datum::Absent, Datum::Int)
+}
+
+impl Script {
+    fn event(&mut self, host: usize, event: HistoryEvent) -> &mut Script {
+        self.0.push((host, event));
+        self
+    }
+
+    fn start(&mut self, host: usize) -> &mut Script {
+        self.event(host, HistoryEvent::RunStarted { is_final: false })
+    }
+
+    fn exit(&mut self, host: usize, code: i32) -> &mut Script {
+        self.event(host, HistoryEvent::RunExited { code })
+    }
+
+    fn wrote(&mut self, host: usize, value: i64) -> &mut Script {
+        let request = request("write", Datum::Int(value));
+        self.event(host, HistoryEvent::Reported { request, kind: Kind::Ok, output: Datum::Absent })
+    }
+
+    fn saw(&mut self, host: usize, value: Option<i64>) -> &mut Script {
+        let request = request("read", Datum::Absent);
+        self.event(host, HistoryEvent::Reported { request, kind: Kind::Ok, output: datum(value) })
+    }
+
+    fn invoke(&mut self, host: usize, f: &str, input: Option<i64>) -> &mut Script {
+        self.event(host, HistoryEvent::Invoked { id: 0, request: request(f, datum(input)) })
+    }
+
+    fn complete(&mut self, host: usize, kind: Kind, output: Datum) -> &mut Script {
+        let request = request("", Datum::Absent);
+        self.event(host, HistoryEvent::Completed { id: 0, request, kind, output })
+    }
+
+    fn reads_back(&mut self, value: Option<i64>) -> &mut Script {
+        self.event(1, HistoryEvent::RunStarted { is_final: true }).saw(1, value).exit(1, 0)
+    }
+
+    fn check(&self, level: Level) -> (Conclusion, HistoryCheck) {
+        let mut check = HistoryCheck::new(level);
+        for (ms, (host, event)) in (1..).zip(&self.0) {
+            check.history.record(*host, ms * 1_000_000, event);
+        }
+        (check.judge(&|host| format!("c{host}"), false), check)
+    }
+
+    /// "holds", or the text of the violation, or why it is undecided.
+    fn verdict(&self, level: Level) -> String {
+        match self.check(level).0 {
+            Conclusion::Holds => "holds".to_string(),
+            Conclusion::Violated(finding) => finding.text,
+            Conclusion::Undecided(why) => format!("unknown: {why}"),
+        }
+    }
+}
+
+#[test]
+fn a_lost_write_is_named_with_its_key_value_host_and_time() {
+    let mut script = Script::default();
+    script.start(1).wrote(1, 1).wrote(1, 2).wrote(1, 3).exit(1, 0).reads_back(Some(1));
+    assert_eq!(
+        script.verdict(Level::Durable),
+        "acknowledged writes lost: 2 of 3; c1's write \"k\" = 3 at 0.004 s was acknowledged before \
+         c1's read \"k\" -> 1 at 0.007 s"
+    );
+    let operations = script.check(Level::Durable).1.evidence.operations;
+    let shown: Vec<_> = operations.iter().map(|op| (op.text.as_str(), op.blamed)).collect();
+    let expected =
+        [("write \"k\" = 1", false), ("write \"k\" = 3", false), ("read \"k\" -> 1", true)];
+    assert_eq!(shown, expected);
+}
+
+#[test]
+fn lines_of_one_client_keep_their_order_and_others_may_be_late() {
+    let mut own = Script::default();
+    own.start(1).wrote(1, 1).wrote(1, 2).saw(1, Some(1));
+    assert!(own.verdict(Level::Linearizable).starts_with("stale read; c1's write \"k\" = 2"));
+
+    let mut buffered = Script::default();
+    buffered.start(1).start(2).wrote(1, 1).wrote(1, 2).saw(2, None).saw(2, Some(1)).saw(2, Some(2));
+    assert_eq!(buffered.verdict(Level::Linearizable), "holds");
+
+    let mut later_run = Script::default();
+    later_run.start(1).wrote(1, 1).wrote(1, 2).start(2).saw(2, Some(1));
+    assert!(later_run.verdict(Level::Linearizable).starts_with("stale read"));
+}
+
+#[test]
+fn either_of_two_concurrent_writers_may_be_last() {
+    for last in [1, 2] {
+        let mut script = Script::default();
+        script
+            .start(1)
+            .start(2)
+            .wrote(1, 1)
+            .wrote(2, 2)
+            .exit(1, 0)
+            .exit(2, 0)
+            .reads_back(Some(last));
+        assert_eq!(script.verdict(Level::Durable), "holds");
+    }
+}
+
+#[test]
+fn each_failed_run_excuses_one_unreported_value() {
+    let verdict = |exit_code: i32, values: &[i64]| {
+        let mut script = Script::default();
+        script.start(1).wrote(1, 1).exit(1, exit_code).start(2);
+        for value in values {
+            script.saw(2, Some(*value));
+        }
+        script.exit(2, 0);
+        (
+            script.verdict(Level::Linearizable),
+            script.check(Level::Linearizable).1.evidence.counts.len(),
+        )
+    };
+    assert!(verdict(0, &[7]).0.starts_with("a read returned an unwritten value"));
+    assert_eq!(verdict(1, &[7]), ("holds".to_string(), 3));
+    assert!(verdict(1, &[7, 8]).0.starts_with("unknown: no client reported writing"));
+}
+
+#[test]
+fn failed_attempts_at_reading_back_excuse_nothing() {
+    let mut script = Script::default();
+    script.start(1).wrote(1, 1).exit(1, 0);
+    script.event(1, HistoryEvent::RunStarted { is_final: true }).exit(1, 1).reads_back(Some(7));
+    assert!(script.verdict(Level::Durable).starts_with("a read returned an unwritten value"));
+}
+
+#[test]
+fn an_empty_string_for_a_missing_key_is_never_excused() {
+    let mut script = Script::default();
+    script.start(1).wrote(1, 1).exit(1, 1).event(1, HistoryEvent::RunStarted { is_final: true });
+    let request = request("read", Datum::Absent);
+    script.event(
+        1,
+        HistoryEvent::Reported { request, kind: Kind::Ok, output: Datum::Text(String::new()) },
+    );
+    let verdict = script.verdict(Level::Durable);
+    assert!(verdict.starts_with("unknown") && verdict.contains("must print null"), "{verdict}");
+}
+
+#[test]
+fn a_killed_run_may_have_written_a_value_again() {
+    for (exit_code, expected) in [(0, "acknowledged writes lost"), (1, "unknown")] {
+        let mut script = Script::default();
+        script.start(1).wrote(1, 0).wrote(1, 1).wrote(1, 0).exit(1, exit_code).reads_back(Some(1));
+        assert!(script.verdict(Level::Durable).starts_with(expected), "{exit_code}");
+    }
+}
+
+#[test]
+fn a_cas_may_be_the_first_to_see_an_unreported_value() {
+    let mut script = Script::default();
+    script.start(1).wrote(1, 1).exit(1, 1).start(1);
+    let request = request("cas", Datum::List(vec![Datum::Int(2), Datum::Int(3)]));
+    script.event(1, HistoryEvent::Reported { request, kind: Kind::Ok, output: Datum::Bool(true) });
+    assert_eq!(script.verdict(Level::Linearizable), "holds");
+}
+
+#[test]
+fn a_client_that_prints_invocations_gets_no_excuse() {
+    let mut script = Script::default();
+    script.start(1).invoke(1, "write", Some(1)).complete(1, Kind::Ok, Datum::Absent).exit(1, 1);
+    script.start(1).invoke(1, "read", None).complete(1, Kind::Ok, Datum::Int(7));
+    assert!(script.verdict(Level::Linearizable).starts_with("a read returned an unwritten value"));
+}
+
+#[test]
+fn an_operation_that_is_open_when_its_client_dies_may_take_effect() {
+    for (kind, expected) in [(None, "holds"), (Some(Kind::Fail), "a failed write took effect")] {
+        let mut script = Script::default();
+        script.start(1).invoke(1, "write", Some(1));
+        kind.map(|kind| script.complete(1, kind, Datum::Absent));
+        script.start(1).invoke(1, "read", None).complete(1, Kind::Ok, Datum::Int(1));
+        assert!(script.verdict(Level::Linearizable).starts_with(expected), "{kind:?}");
+    }
+}
+
+#[test]
+fn a_key_that_no_client_wrote_may_hold_anything_and_proves_nothing() {
+    let mut script = Script::default();
+    script.start(1).saw(1, Some(7)).saw(1, Some(8)).exit(1, 0);
+    let (conclusion, check) = script.check(Level::Linearizable);
+    assert_eq!((conclusion, check.evidence.gaps.len()), (Conclusion::Holds, 1));
+}
+
+#[test]
+fn a_write_that_is_never_read_back_is_a_mistake() {
+    let mut script = Script::default();
+    script.start(1).wrote(1, 1).exit(1, 0);
+    let mistake = script.check(Level::Durable).1.evidence.mistake.unwrap();
+    assert_eq!(mistake.kind, MistakeKind::NoReadBack);
+    assert!(mistake.text.contains("first c1's write \"k\" = 1"), "{}", mistake.text);
+    assert_eq!(script.reads_back(Some(1)).check(Level::Durable).1.evidence.mistake, None);
+}
+
+#[test]
+fn a_key_that_is_rewritten_before_it_is_read_back_proves_nothing() {
+    let mut script = Script::default();
+    script.start(1).wrote(1, 1).exit(1, 0).event(1, HistoryEvent::RunStarted { is_final: true });
+    script.wrote(1, 2).saw(1, Some(2));
+    let mistake = script.check(Level::Durable).1.evidence.mistake;
+    assert_eq!(mistake.map(|mistake| mistake.kind), Some(MistakeKind::NoReadBack));
+}
+
+#[test]
+fn the_configured_consistency_decides() {
+    let mut script = Script::default();
+    let elements = |items: &[i64]| Datum::List(items.iter().copied().map(Datum::Int).collect());
+    script.start(1).invoke(1, "add", Some(1)).complete(1, Kind::Ok, Datum::Absent);
+    script.invoke(1, "read", None).complete(1, Kind::Ok, elements(&[]));
+    script.invoke(1, "read", None).complete(1, Kind::Ok, elements(&[1]));
+    assert_eq!(script.verdict(Level::Configured(Some(Consistency::Eventual))), "holds");
+    let strict = script.verdict(Level::Configured(Some(Consistency::Linearizable)));
+    assert!(strict.starts_with("the set history is not linearizable (stale)"), "{strict}");
+}
+
+proptest! {
+    /// Clients of a correct register print their lines late, by any amount. That is never an alarm, and the
+    /// history that `--keep-history` writes gets the same verdict from `judge`.
+    #[test]
+    fn late_lines_of_a_correct_register_are_no_alarm(
+        steps in prop::collection::vec((1usize..4, any::<bool>(), any::<bool>()), 1..60),
+    ) {
+        let mut script = Script::default();
+        script.start(1).start(2).start(3).wrote(1, 0);
+        let mut register = 0;
+        let mut buffers: [Script; 4] = Default::default();
+        for (value, (host, writes, flushes)) in (1..).zip(steps) {
+            if writes {
+                register = value;
+                buffers[host].wrote(host, value);
+            } else {
+                buffers[host].saw(host, Some(register));
+            }
+            if flushes {
+                script.0.append(&mut buffers[host].0);
+            }
+        }
+        for (host, buffer) in buffers.iter_mut().enumerate().skip(1) {
+            script.0.append(&mut buffer.0);
+            script.exit(host, 0);
+        }
+        script.reads_back(Some(register));
+        prop_assert_eq!(script.verdict(Level::Durable), "holds");
+        prop_assert_eq!(script.verdict(Level::Linearizable), "holds");
+
+        let mut recording = Recording::new(Dialect::Edn);
+        for (_, line) in script.check(Level::Linearizable).1.history.edn() {
+            recording.line(&(line + "\n")).unwrap();
+        }
+        prop_assert_eq!(recording.judge(&Options::default()).unwrap().verdict, "linearizable");
+    }
+}

@@ -1,0 +1,364 @@
+//! Measures: what clients experienced. The latency of a write (put, delete, compare and set, a batch that
+//! is produced or streamed) runs from the request to its acknowledgement, retries included, that of a
+//! read (get, range, a batch that is consumed) to its answer; quantiles are exact (nearest rank) over all
+//! acknowledged operations of all clients. Throughput is acknowledgements per second from the beginning
+//! of the load to its end.
+//!
+//! How writes slow down as the load goes on is told by quarters: the acknowledged writes, in the
+//! order of their acknowledgements, are cut into four equal parts, and each has its mean. An
+//! operation without an outcome counts only in `unfinished`, and reading back counts nowhere. With
+//! no acknowledged write, or read, there are no quantiles of it; with fewer than four writes there
+//! are no quarters.
+//!
+//! What users feel of an outage is `no_ack_max`: the longest time in which writes were asked for and
+//! nobody's was acknowledged. It runs from the first request since the last acknowledgement, through
+//! failures and the pauses after them, to the next acknowledgement. If none comes it runs to the end of
+//! the load, or to the last failure if nobody asked again. Time in which nobody wanted anything does
+//! not count. A record counts as requested from the moment it is submitted to its producer.
+
+use std::collections::BTreeMap;
+
+use seed::Time;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::event::{ClientEvent, KernelEvent, OpEnd};
+use seed::registry::CheckWord;
+
+use crate::common::phase::{ends_load, enters};
+use crate::common::statistics::{quantiles, rate};
+use crate::common::word::{measured, plain};
+use crate::optional::producer::{self, ProducerEvent};
+
+pub const WORD: CheckWord = measured(
+    "measures what clients see: write_p50, write_p99, write_max, write_mean, read_p50, read_p99, \
+     latencies from request to acknowledgement; write_q1_mean, write_q2_mean, write_q3_mean, \
+     write_q4_mean, mean latencies of the four quarters of the acknowledged writes, in their \
+     order; write_slowdown, the last mean over the first; throughput, acks per second of load; \
+     request_rate, operations that ended, however they did, per second; acks, failures, unknowns and \
+     unfinished, operations by outcome; writes_failed, writes that failed or whose outcome is \
+     unknown; no_ack_max, the longest time without an acknowledged write while clients asked",
+    plain::<Latency>,
+);
+
+/// What an operation that is timed does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Write,
+    Read,
+}
+
+impl Kind {
+    fn of(word: &str) -> Option<Kind> {
+        match word {
+            "put" | "delete" | "cas" | "produce" | "upsert" => Some(Kind::Write),
+            "get" | "range" | "consume" => Some(Kind::Read),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Latency {
+    /// Operations under way: what they do, if they are timed, and when they began, by (client's host, op).
+    open: BTreeMap<(usize, u64), (Option<Kind>, Time)>,
+    /// Latencies in the order of acknowledgements.
+    writes: Vec<Time>,
+    reads: Vec<Time>,
+    acks: u64,
+    failures: u64,
+    unknowns: u64,
+    /// Writes among those two.
+    writes_failed: u64,
+    outage: Outage,
+    began: Option<Time>,
+    ended: Option<Time>,
+}
+
+/// Times in which writes were asked for and none was acknowledged.
+#[derive(Default)]
+struct Outage {
+    /// Writes without outcome.
+    open: u64,
+    /// Records in producers' queues, which are not yet part of a write.
+    queued: u64,
+    /// Since when somebody waits, or would still, had he not been refused.
+    since: Option<Time>,
+    /// When the last write ended, however it did.
+    returned: Time,
+    longest: Option<Time>,
+}
+
+impl Outage {
+    fn waits(&self) -> bool {
+        self.open > 0 || self.queued > 0
+    }
+
+    fn enqueue(&mut self, at: Time, records: u64) {
+        self.queued += records;
+        self.since.get_or_insert(at);
+    }
+
+    fn dequeue(&mut self, records: u64) {
+        self.queued = self.queued.saturating_sub(records);
+    }
+
+    fn asks(&mut self, at: Time) {
+        self.open += 1;
+        self.since.get_or_insert(at);
+    }
+
+    fn returns(&mut self, at: Time, acknowledged: bool) {
+        self.open = self.open.saturating_sub(1);
+        self.returned = at;
+        if acknowledged {
+            self.longest = self.until(at);
+            self.since = self.waits().then_some(at);
+        }
+    }
+
+    /// The longest up to a moment, the one that lasts included; `None` if nobody asked.
+    fn until(&self, at: Time) -> Option<Time> {
+        let at = if self.waits() { at } else { self.returned };
+        self.longest.max(self.since.map(|since| at.saturating_sub(since)))
+    }
+}
+
+/// The mean of some samples; `None` of none.
+fn mean(samples: &[Time]) -> Option<Time> {
+    let sum: u128 = samples.iter().map(|ns| u128::from(*ns)).sum();
+    let mean = sum.checked_div(samples.len() as u128)?;
+    Some(u64::try_from(mean).unwrap_or(u64::MAX))
+}
+
+/// The means of four consecutive parts of equal size.
+fn quarters(samples: &[Time]) -> Option<[Time; 4]> {
+    let part = |i: usize| &samples[samples.len() * i / 4..samples.len() * (i + 1) / 4];
+    Some([mean(part(0))?, mean(part(1))?, mean(part(2))?, mean(part(3))?])
+}
+
+/// The quarters as measures, and the last over the first in thousandths.
+fn trend(samples: &[Time]) -> Vec<Measure> {
+    let Some(means) = quarters(samples) else { return Vec::new() };
+    let names = ["write_q1_mean", "write_q2_mean", "write_q3_mean", "write_q4_mean"];
+    let time = |(name, value)| Measure { name, value, unit: Unit::Time };
+    let mut out: Vec<Measure> = names.into_iter().zip(means).map(time).collect();
+    let slowdown = u128::from(means[3]) * 1000 / u128::from(means[0].max(1));
+    let value = u64::try_from(slowdown).unwrap_or(u64::MAX);
+    out.push(Measure { name: "write_slowdown", value, unit: Unit::Ratio });
+    out
+}
+
+impl Latency {
+    fn asks(&mut self, at: Time, op: (usize, u64), word: &str) {
+        let kind = Kind::of(word);
+        self.open.insert(op, (kind, at));
+        if kind == Some(Kind::Write) {
+            self.outage.asks(at);
+        }
+    }
+
+    fn returns(&mut self, at: Time, op: (usize, u64), end: OpEnd) {
+        let asked = self.open.remove(&op);
+        if matches!(asked, Some((Some(Kind::Write), _))) {
+            self.outage.returns(at, end == OpEnd::Ok);
+            self.writes_failed += u64::from(end != OpEnd::Ok);
+        }
+        match end {
+            OpEnd::Ok => {
+                self.acks += 1;
+                match asked {
+                    Some((Some(Kind::Write), asked)) => self.writes.push(at - asked),
+                    Some((Some(Kind::Read), asked)) => self.reads.push(at - asked),
+                    _ => {}
+                }
+            }
+            OpEnd::Fail => self.failures += 1,
+            OpEnd::Unknown => self.unknowns += 1,
+        }
+    }
+
+    fn all(&self, now: Time) -> Vec<Measure> {
+        let mut out =
+            quantiles(&self.writes, &[("write_p50", 500), ("write_p99", 990), ("write_max", 1000)]);
+        let whole = mean(&self.writes);
+        out.extend(whole.map(|value| Measure { name: "write_mean", value, unit: Unit::Time }));
+        out.extend(quantiles(&self.reads, &[("read_p50", 500), ("read_p99", 990)]));
+        out.extend(trend(&self.writes));
+        let began = self.began.unwrap_or(now);
+        let lasted = self.ended.unwrap_or(now) - began;
+        let answered = self.acks + self.failures + self.unknowns;
+        for (name, count) in [("throughput", self.acks), ("request_rate", answered)] {
+            out.push(Measure { name, value: rate(count, lasted), unit: Unit::Rate });
+        }
+        let counts = [
+            ("acks", self.acks),
+            ("failures", self.failures),
+            ("unknowns", self.unknowns),
+            ("unfinished", self.open.len() as u64),
+            ("writes_failed", self.writes_failed),
+        ];
+        out.extend(counts.map(|(name, value)| Measure { name, value, unit: Unit::Count }));
+        let outage = self.outage.until(self.ended.unwrap_or(now));
+        out.extend(outage.map(|value| Measure { name: "no_ack_max", value, unit: Unit::Time }));
+        out
+    }
+}
+
+impl Check for Latency {
+    hears!(KernelEvent, ClientEvent, ProducerEvent);
+
+    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+        match fact.get() {
+            Some(ClientEvent::Invoked { op, kind, value, .. }) => {
+                if *kind == "produce" {
+                    self.outage.dequeue(*value);
+                }
+                self.asks(fact.at, (fact.host, *op), kind);
+            }
+            Some(ClientEvent::Returned { op, end, .. }) => {
+                self.returns(fact.at, (fact.host, *op), *end);
+            }
+            Some(_) => {}
+            None if enters(fact, "load") => self.began = Some(fact.at),
+            None if ends_load(fact, view) => self.ended = Some(fact.at),
+            None => {
+                if let Some(count) = producer::submitted(fact) {
+                    self.outage.enqueue(fact.at, count);
+                } else if let Some(count) = producer::omitted(fact) {
+                    self.outage.dequeue(count);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn measures(&self, view: &View<'_>) -> Vec<Measure> {
+        self.all(view.now())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn value(check: &Latency, name: &str) -> Option<u64> {
+        check.all(900_000_000).iter().find(|m| m.name == name).map(|m| m.value)
+    }
+
+    #[test]
+    fn outcomes_are_counted_and_only_acknowledged_writes_are_timed() {
+        let mut check = Latency { began: Some(0), ..Latency::default() };
+        for (op, end) in [(1, OpEnd::Ok), (2, OpEnd::Fail), (3, OpEnd::Unknown)] {
+            check.asks(10 * op, (9, op), "put");
+            check.returns(100, (9, op), end);
+        }
+        check.returns(100, (9, 4), OpEnd::Ok);
+        check.ended = Some(500_000_000);
+        let value = |name| value(&check, name);
+        assert_eq!((value("write_p50"), value("write_max")), (Some(90), Some(90)));
+        assert_eq!(
+            (value("acks"), value("failures"), value("unknowns")),
+            (Some(2), Some(1), Some(1))
+        );
+        assert_eq!((value("writes_failed"), value("write_mean")), (Some(2), Some(90)));
+        assert_eq!(value("throughput"), Some(4000), "two in half a second");
+    }
+
+    #[test]
+    fn reads_and_writes_are_kept_apart() {
+        let mut check = Latency::default();
+        let kinds = ["put", "delete", "cas", "get", "range", "transfer"];
+        for (op, kind) in (1..).zip(kinds) {
+            check.asks(0, (9, op), kind);
+            check.returns(10 * op, (9, op), OpEnd::Ok);
+        }
+        assert_eq!(
+            (check.writes.as_slice(), check.reads.as_slice()),
+            (&[10, 20, 30][..], &[40, 50][..])
+        );
+        assert_eq!((value(&check, "read_p50"), value(&check, "read_p99")), (Some(40), Some(50)));
+        assert_eq!(check.acks, 6);
+    }
+
+    #[test]
+    fn an_outage_lasts_from_the_first_request_to_the_next_acknowledgement() {
+        // When it is asked for, when it ends, and how.
+        let mut check = Latency { began: Some(0), ..Latency::default() };
+        let mut op = |asked, ended, end| {
+            check.asks(asked, (9, asked), "put");
+            check.returns(ended, (9, asked), end);
+            value(&check, "no_ack_max")
+        };
+        assert_eq!(op(100, 130, OpEnd::Ok), Some(30));
+        assert_eq!(op(500, 520, OpEnd::Ok), Some(30), "nobody asked for anything in between");
+        op(600, 601, OpEnd::Fail);
+        op(650, 670, OpEnd::Unknown);
+        assert_eq!(op(700, 710, OpEnd::Ok), Some(110), "who was refused still wants it");
+        check.asks(1_000, (9, 1), "put");
+        check.asks(1_010, (9, 2), "put");
+        check.returns(1_020, (9, 2), OpEnd::Ok);
+        check.ended = Some(1_200);
+        assert_eq!(value(&check, "no_ack_max"), Some(180), "one still waits as the load ends");
+        assert_eq!(value(&Latency::default(), "no_ack_max"), None);
+    }
+
+    #[test]
+    fn an_outage_ends_with_the_last_who_asked() {
+        let mut check = Latency { began: Some(0), ..Latency::default() };
+        check.asks(100, (9, 1), "put");
+        check.returns(140, (9, 1), OpEnd::Fail);
+        check.asks(150, (9, 2), "get");
+        check.returns(900, (9, 2), OpEnd::Ok);
+        check.ended = Some(1_000);
+        assert_eq!(value(&check, "no_ack_max"), Some(40), "readers go on, and no writer does");
+        check.asks(700, (9, 3), "put");
+        assert_eq!(value(&check, "no_ack_max"), Some(900), "one who asks again still waits");
+    }
+
+    #[test]
+    fn records_in_a_queue_are_waiting() {
+        let mut outage = Outage::default();
+        outage.enqueue(100, 5);
+        outage.dequeue(2);
+        outage.asks(110);
+        outage.returns(120, true);
+        assert_eq!(outage.until(1_000), Some(880), "three records are still queued");
+        outage.dequeue(3);
+        outage.asks(500);
+        outage.returns(510, true);
+        assert_eq!(outage.until(1_000), Some(390));
+    }
+
+    #[test]
+    fn an_operation_without_an_outcome_is_unfinished() {
+        let mut check = Latency::default();
+        for (op, kind) in (1..).zip(["put", "get", "change"]) {
+            check.asks(0, (9, op), kind);
+        }
+        check.returns(10, (9, 2), OpEnd::Ok);
+        assert_eq!((value(&check, "acks"), value(&check, "unfinished")), (Some(1), Some(2)));
+    }
+
+    #[test]
+    fn quarters_tell_how_writes_slow_down() {
+        assert_eq!(quarters(&[10, 20, 30, 40, 50, 60, 70, 80]), Some([15, 35, 55, 75]));
+        assert_eq!(quarters(&[1, 2, 3, 4, 5]), Some([1, 2, 3, 4]));
+        assert_eq!(quarters(&[1, 2, 3]), None);
+        let check = Latency { writes: vec![10, 9, 9, 25], ..Latency::default() };
+        assert_eq!(value(&check, "write_slowdown"), Some(2_500));
+        assert_eq!(value(&check, "write_q4_mean"), Some(25));
+    }
+
+    #[test]
+    fn without_a_write_there_is_no_latency() {
+        let all = Latency::default().all(5);
+        assert!(all.iter().all(|m| !m.name.starts_with("write_") && !m.name.starts_with("read_")));
+    }
+
+    #[test]
+    fn every_measure_is_explained() {
+        let mut check = Latency { writes: vec![1; 8], reads: vec![1], ..Latency::default() };
+        check.outage.asks(1);
+        assert_eq!(check.all(9).len(), 19);
+        assert!(check.all(9).iter().all(|m| WORD.about.contains(m.name)));
+    }
+}

@@ -1,0 +1,15 @@
+//! Checks of what clients observe. They apply to any node whose workload records its operations.
+
+// Shared by the checks below.
+pub(crate) mod history;
+
+cfg_if! {
+    if #[cfg(all())] {
+        mod acked_durable;
+        mod consistent;
+        mod goodput_back;
+        mod latency;
+        mod linearizable;
+        mod read_fresh;
+    }
+}

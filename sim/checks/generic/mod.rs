@@ -1,0 +1,4 @@
+//! Checks that apply to any node.
+
+pub(crate) mod client;
+pub(crate) mod resources;

@@ -1,0 +1,115 @@
+//! Measures: how a load fared by the rules of the report `datastreamer` for operators. Its bounds are its
+//! own; it gives none for entries that are received again, of which the bound for lease failures holds here
+//! too, nor for updates of leases whose outcome nobody knows: one is poor, for then leases end.
+//! What it calls minor or moderate without a number is left out, and so is how long peers were
+//! unavailable, which its nodes say only once. Its speed of a checkpoint is that of a memory of 2 GiB; a
+//! smaller one is judged in proportion.
+
+use grid::event::GridEvent;
+use raft_driver::event::RaftEvent;
+use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::registry::CheckWord;
+
+use crate::common::word::{measured, plain};
+
+pub const WORD: CheckWord = measured(
+    "measures health: 3 excellent, 2 good, 1 poor by the rules of the report `datastreamer`",
+    plain::<GridHealth>,
+);
+
+/// Failures of updates of leases above which something is to be looked into, and entries received again.
+const FAILURES_MAX: u64 = 100;
+/// A checkpoint that writes less a second is slow, if memory has so many bytes.
+const BYTES_LEAST: u64 = 10_000_000;
+const MEMORY: u64 = 130_048 * 16 * 1024;
+
+#[derive(Default)]
+struct GridHealth {
+    heard: bool,
+    /// Pages of a node's memory.
+    memory: u64,
+    failures: u64,
+    /// Nobody knows what became of an update of leases.
+    lost: bool,
+    repeated: u64,
+    checkpoints: u64,
+    slow: u64,
+}
+
+impl GridHealth {
+    fn note(&mut self, event: &GridEvent) {
+        self.heard = true;
+        match event {
+            GridEvent::LeaseOutdated => self.failures += 1,
+            GridEvent::LeaseFailed => self.lost = true,
+            GridEvent::CheckpointStarted { memory, .. } => self.memory = *memory,
+            GridEvent::CheckpointFinished { pages, total_ns, .. } => {
+                let least = u128::from(BYTES_LEAST) * u128::from(*total_ns);
+                let bytes =
+                    u128::from(*pages) * u128::from(MEMORY) / u128::from(self.memory.max(1));
+                self.checkpoints += 1;
+                self.slow += u64::from(bytes * 1_000_000_000 < least);
+            }
+            _ => {}
+        }
+    }
+
+    fn grade(&self) -> u64 {
+        let slow = self.slow * 2 > self.checkpoints;
+        match self.failures {
+            _ if slow || self.lost || self.repeated > FAILURES_MAX => 1,
+            0 => 3,
+            1..=FAILURES_MAX => 2,
+            _ => 1,
+        }
+    }
+}
+
+impl Check for GridHealth {
+    hears!(GridEvent, RaftEvent; no entries);
+
+    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+        if let Some(event) = fact.get() {
+            self.note(event);
+        } else if let Some(RaftEvent::AppendRepeated { .. }) = fact.get() {
+            self.repeated += 1;
+        }
+        Ok(())
+    }
+
+    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
+        let grade = Measure { name: "health", value: self.grade(), unit: Unit::Count };
+        if self.heard { vec![grade] } else { Vec::new() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn grade(failures: u64, repeated: u64, seconds: u64) -> u64 {
+        let mut check = GridHealth { repeated, ..GridHealth::default() };
+        (0..failures).for_each(|_| check.note(&GridEvent::LeaseOutdated));
+        let memory = 130_048;
+        let reason = "timeout";
+        check.note(&GridEvent::CheckpointStarted { pages: 97_536, memory, reason });
+        check.note(&GridEvent::CheckpointFinished {
+            pages: 97_536,
+            mark_ns: 0,
+            log_ns: 0,
+            write_ns: 0,
+            sync_ns: 0,
+            total_ns: seconds * 1_000_000_000,
+        });
+        check.grade()
+    }
+
+    #[test]
+    fn grades_follow_the_document() {
+        assert_eq!([grade(0, 0, 53), grade(10, 0, 111), grade(394, 986, 6)], [3, 2, 1]);
+        assert_eq!([grade(0, 101, 53), grade(101, 0, 53), grade(0, 0, 200)], [1, 1, 1]);
+        let mut check = GridHealth::default();
+        check.note(&GridEvent::LeaseFailed);
+        assert_eq!(check.grade(), 1);
+    }
+}

@@ -1,0 +1,222 @@
+//! Why updates of leases fail: each look at the leases, every half second (or the time in parentheses),
+//! asks for an update while the one before has no answer, and all but the first find that the leases have
+//! moved. So their number is the sum, over the updates that were done, of the whole half seconds that each
+//! took; a stall of ten seconds gives twenty, whatever its cause. Where leases ended meanwhile, a second
+//! update may be done within the time of the first: that is one stall, and one failure less.
+//!
+//! Where cores are busy a look comes late, by a twentieth at most, so there may be fewer. Not judged are
+//! stalls in which nobody knows what became of an update, and those during which the metastorage gets
+//! another leader or that are its first, for what the one before had asked is done or not done meanwhile.
+//! Source: Apache Ignite 3, `LeaseUpdater`.
+
+use grid::META;
+use grid::event::GridEvent;
+use host::unit::{millis, nanos, parse_duration};
+use raft_driver::event::RaftEvent;
+use seed::Time;
+use seed::check::{Check, Conclusion, Fact, Finding, View};
+use seed::registry::CheckWord;
+
+use crate::common::word::always;
+
+/// How often leases are looked at, unless a scenario says otherwise.
+pub(crate) const LOOK_NS: u64 = 500_000_000;
+
+pub const WORD: CheckWord = always(
+    "as many updates of leases fail as half seconds passed (or the time in parentheses) while one \
+     that was done had no answer",
+    make,
+);
+
+fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+    let look_ns = argument.map_or(Ok(LOOK_NS), |text| parse_duration(text).map(nanos))?;
+    if look_ns == 0 {
+        return Err("the time between two looks is more than nothing".into());
+    }
+    Ok(Box::new(LeaseFailuresExplained { look_ns, ..LeaseFailuresExplained::default() }))
+}
+
+/// An update of leases that was asked for.
+#[derive(Clone, Copy, Debug)]
+struct Ask {
+    host: usize,
+    from: Time,
+    /// When it was answered, or known to be done.
+    to: Time,
+    /// How long it took until the leases were known as it wanted them; `None` if it failed.
+    known_ns: Option<u64>,
+    /// Nobody knows what became of it.
+    lost: bool,
+}
+
+#[derive(Default)]
+struct LeaseFailuresExplained {
+    look_ns: u64,
+    asks: Vec<Ask>,
+    /// When the metastorage got a leader.
+    led: Vec<Time>,
+}
+
+/// When what was done began and was known. Questions may overtake each other on their way: then a later
+/// one is done, and the stall began with the first that was open as well.
+fn done(asks: &[Ask]) -> Vec<[Time; 2]> {
+    let mut known = 0;
+    let mut done = Vec::new();
+    for (n, ask) in asks.iter().enumerate() {
+        let Some(known_ns) = ask.known_ns else { continue };
+        let since = asks[..n].iter().rev().take_while(|other| other.from >= known);
+        let open = since.filter(|other| other.to >= ask.from).last();
+        done.push([open.unwrap_or(ask).from, ask.from + known_ns]);
+        known = known.max(ask.from + known_ns);
+    }
+    done
+}
+
+/// How long stalls were, given when what was done in them began and was known, and how many that were.
+fn stalls(done: impl Iterator<Item = [Time; 2]>) -> Vec<(Time, u64)> {
+    let mut stalls: Vec<([Time; 2], u64)> = Vec::new();
+    for [from, to] in done {
+        match stalls.last_mut() {
+            Some((last, count)) if from < last[1] => {
+                (last[1], *count) = (last[1].max(to), *count + 1);
+            }
+            _ => stalls.push(([from, to], 1)),
+        }
+    }
+    stalls.into_iter().map(|([from, to], count)| (to - from, count)).collect()
+}
+
+impl LeaseFailuresExplained {
+    fn asked(&mut self, host: usize, from: Time, took_ns: u64, known_ns: Option<u64>) {
+        let to = from + took_ns.max(known_ns.unwrap_or(0));
+        self.asks.push(Ask { host, from, to, known_ns, lost: false });
+    }
+
+    /// What was asked for in stalls that can be judged, by time.
+    fn judged(&self) -> Vec<Ask> {
+        let mut asks = self.asks.clone();
+        asks.sort_by_key(|ask| ask.from);
+        let mut end = 0;
+        let mut start = 0;
+        let mut judged = Vec::new();
+        while start < asks.len() {
+            let before = end;
+            let mut next = start;
+            while asks.get(next).is_some_and(|ask| next == start || ask.from <= end) {
+                end = end.max(asks[next].to);
+                next += 1;
+            }
+            let stall = &asks[start..next];
+            let is_sure = |ask: &Ask| !ask.lost && ask.host == stall[0].host;
+            let led = self.led.iter().any(|at| (before..=end).contains(at));
+            if !led && stall.iter().all(is_sure) {
+                judged.extend_from_slice(stall);
+            }
+            start = next;
+        }
+        judged
+    }
+
+    fn judge(&self) -> Result<(), Finding> {
+        let judged = self.judged();
+        let failed = judged.iter().filter(|ask| ask.known_ns.is_none()).count() as u64;
+        let stalls = stalls(done(&judged).into_iter());
+        let looks = |every: Time| -> u64 {
+            stalls.iter().map(|(ns, count)| (ns / every + 1).saturating_sub(*count)).sum()
+        };
+        let least = looks(self.look_ns + self.look_ns / 20);
+        let most = looks(self.look_ns);
+        if (least..=most).contains(&failed) {
+            return Ok(());
+        }
+        let text = format!(
+            "{failed} updates of leases failed, but those that were done took {least} to {most} looks; the \
+             longest stall {} ms",
+            millis(stalls.iter().map(|stall| stall.0).max().unwrap_or_default())
+        );
+        Err(Finding::at(judged[0].host, text))
+    }
+}
+
+impl Check for LeaseFailuresExplained {
+    hears!(GridEvent, RaftEvent);
+
+    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+        if let Some(GridEvent::LeaseAsked { took_ns, known_ns }) = fact.get() {
+            self.asked(fact.host, fact.at - took_ns, *took_ns, *known_ns);
+        } else if let Some(GridEvent::LeaseFailed) = fact.get() {
+            // It is said right after that it was asked.
+            self.asks.iter_mut().rfind(|ask| ask.host == fact.host).expect("asked").lost = true;
+        } else if let Some(RaftEvent::Leader { group: META, .. }) = fact.get() {
+            self.led.push(fact.at);
+        }
+        Ok(())
+    }
+
+    fn conclude(&mut self, _: &View<'_>) -> Conclusion {
+        self.judge().map_or_else(Conclusion::Violated, |()| Conclusion::Holds)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Time = 1_000_000;
+
+    fn new() -> LeaseFailuresExplained {
+        LeaseFailuresExplained { look_ns: LOOK_NS, ..LeaseFailuresExplained::default() }
+    }
+
+    /// Updates that began at a time and took so long, all in ms; what is not done is refused.
+    fn check(asked: &[(u64, u64, bool)]) -> LeaseFailuresExplained {
+        let mut check = new();
+        for (at, took, done) in asked {
+            let took = took * MS;
+            check.asked(2, at * MS, took, done.then_some(took));
+        }
+        check
+    }
+
+    #[test]
+    fn each_half_second_of_a_stall_is_one_failure() {
+        let stall = [(0, 1_200, true), (500, 700, false), (1_000, 200, false), (9_000, 20, true)];
+        assert!(check(&stall).judge().is_ok());
+        assert!(check(&stall[1..]).judge().is_err());
+        assert!(check(&[(0, 1_200, true), (500, 700, false)]).judge().is_err());
+        assert!(check(&[(0, 20, true), (500, 20, false)]).judge().is_err());
+    }
+
+    #[test]
+    fn a_later_question_may_be_the_one_that_is_done() {
+        let first = [(0, 1_200, true), (500, 900, false), (1_000, 5_200, false)];
+        let then = [(5_000, 1_300, false), (5_500, 900, false), (6_000, 300, true)];
+        assert!(check(&[first, then].concat()).judge().is_ok());
+        // Refused before the later one was asked, for no reason.
+        let mut wrong = then;
+        wrong[0].1 = 20;
+        assert!(check(&[first, wrong].concat()).judge().is_err());
+    }
+
+    #[test]
+    fn what_is_done_within_the_time_of_another_is_one_stall() {
+        let done = [[500 * MS, 4_800 * MS], [4_000 * MS, 4_800 * MS]];
+        assert_eq!(stalls(done.into_iter()), [(4_300 * MS, 2)]);
+    }
+
+    #[test]
+    fn only_stalls_are_left_out_of_which_something_is_unknown() {
+        // One that nothing explains, and one that is as it should be.
+        let asked = [(1_000, 20, false), (5_000, 700, true), (5_500, 200, false)];
+        assert!(check(&asked).judge().is_err());
+        let mut lost = check(&asked);
+        lost.asks[0].lost = true;
+        assert!(lost.judge().is_ok() && lost.judged().len() == 2);
+        let mut led = check(&asked);
+        led.led.push(900 * MS);
+        assert!(led.judge().is_ok() && led.judged().len() == 2);
+        let mut wrong = check(&[(1_000, 20, false), (5_000, 20, false)]);
+        wrong.led.push(900 * MS);
+        assert!(wrong.judge().is_err());
+    }
+}

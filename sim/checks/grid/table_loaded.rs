@@ -1,0 +1,110 @@
+//! A client that streams rows into a table gets to the end of them. If it does not, the text says how far
+//! it got, whose disk has no room, which is the usual reason, and what nobody could read afterwards. That
+//! nothing is lost of what can be read is what `rows_readable` claims.
+
+use std::collections::BTreeSet;
+
+use grid::event::GridEvent;
+use grid::stream::StreamEvent;
+use raft_driver::event::RaftEvent;
+use seed::check::{Check, Fact, Finding, Standing, View};
+use seed::registry::CheckWord;
+
+use crate::common::node::node;
+use crate::common::word::{eventually, plain};
+
+pub const WORD: CheckWord = eventually(
+    "a client that streams rows into a table has loaded all of them in the end",
+    plain::<TableLoaded>,
+);
+
+#[derive(Default)]
+struct TableLoaded {
+    loaded: bool,
+    done: u64,
+    gave_up: bool,
+    /// Hosts without room on their disks.
+    full: BTreeSet<usize>,
+    /// Partitions that could not be read when it was last tried.
+    unread: BTreeSet<u32>,
+}
+
+impl TableLoaded {
+    fn note(&mut self, event: &StreamEvent) {
+        match event {
+            StreamEvent::Over { rows, done: true, .. } => self.done += rows,
+            StreamEvent::GaveUp { .. } => self.gave_up = true,
+            StreamEvent::Loaded { .. } => self.loaded = true,
+            StreamEvent::Unread { partition } => drop(self.unread.insert(*partition)),
+            StreamEvent::Compared { partition, .. } => drop(self.unread.remove(partition)),
+            _ => {}
+        }
+    }
+
+    fn awaits(&self) -> Option<String> {
+        if self.loaded {
+            return None;
+        }
+        let why = if self.gave_up { ", and its client gave up" } else { "" };
+        let mut text = format!("a table to be loaded: {} rows are there{why}", self.done);
+        if !self.full.is_empty() {
+            let names: Vec<String> = self.full.iter().map(|host| node(*host)).collect();
+            text.push_str(&format!("; no room on the disk of {}", names.join(", ")));
+        }
+        if !self.unread.is_empty() {
+            text.push_str(&format!("; partitions that cannot be read: {}", self.unread.len()));
+        }
+        Some(text)
+    }
+}
+
+impl Check for TableLoaded {
+    hears!(StreamEvent, GridEvent, RaftEvent);
+
+    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+        if let Some(event) = fact.get() {
+            self.note(event);
+        } else if let Some(GridEvent::PagesWait) = fact.get() {
+            self.full.insert(fact.host);
+        } else if let Some(GridEvent::PagesRoom) = fact.get() {
+            self.full.remove(&fact.host);
+        } else if let Some(RaftEvent::DiskFull { .. }) = fact.get() {
+            self.full.insert(fact.host);
+        } else if let Some(RaftEvent::DiskRoom { .. }) = fact.get() {
+            self.full.remove(&fact.host);
+        }
+        Ok(())
+    }
+
+    fn standing(&self, _: &View<'_>) -> Standing {
+        self.awaits().map_or(Standing::Holds, Standing::Awaits)
+    }
+
+    /// It tells of a load that is over.
+    fn is_back(&self, _: &View<'_>) -> Option<bool> {
+        Some(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn how_far_it_got_and_why_no_further_is_told() {
+        let mut check = TableLoaded::default();
+        check.note(&StreamEvent::Over { partition: 1, rows: 500, done: true, attempts: 1 });
+        check.note(&StreamEvent::Over { partition: 1, rows: 500, done: false, attempts: 9 });
+        check.note(&StreamEvent::GaveUp { rows: 500, of: 1_000 });
+        check.full.insert(2);
+        check.note(&StreamEvent::Unread { partition: 1 });
+        let text = check.awaits().expect("it is not loaded");
+        assert!(text.contains("500 rows are there, and its client gave up"), "{text}");
+        assert!(
+            text.ends_with("no room on the disk of n3; partitions that cannot be read: 1"),
+            "{text}"
+        );
+        check.note(&StreamEvent::Loaded { rows: 1_000 });
+        assert_eq!(check.awaits(), None);
+    }
+}

@@ -1,0 +1,60 @@
+//! Events of optional crates that a check of another subject also observes. Each module has a second version
+//! for builds without its feature, in which the event type is uninhabited and never matches.
+
+/// The queue of the broker's producer, for `latency`.
+#[cfg(feature = "broker")]
+pub(crate) mod producer {
+    pub(crate) use broker::event::ProducerEvent;
+    use seed::check::Fact;
+
+    /// The number of records that `fact` adds to the queue.
+    pub(crate) fn submitted(fact: &Fact<'_>) -> Option<u64> {
+        let ProducerEvent::Submitted { count } = fact.get()? else { return None };
+        Some(*count)
+    }
+
+    /// The number of records that `fact` drops from the queue unsent.
+    pub(crate) fn omitted(fact: &Fact<'_>) -> Option<u64> {
+        let ProducerEvent::Omitted { count } = fact.get()? else { return None };
+        Some(*count)
+    }
+}
+
+#[cfg(not(feature = "broker"))]
+pub(crate) mod producer {
+    use seed::check::Fact;
+
+    pub(crate) enum ProducerEvent {}
+
+    pub(crate) fn submitted(_: &Fact<'_>) -> Option<u64> {
+        None
+    }
+
+    pub(crate) fn omitted(_: &Fact<'_>) -> Option<u64> {
+        None
+    }
+}
+
+/// The leases of the grid's partitions, for `lease_exclusive`.
+#[cfg(feature = "grid")]
+pub(crate) mod partition_lease {
+    pub(crate) use grid::event::GridEvent;
+    use seed::check::Fact;
+
+    /// The partition, fencing token and expiry (on the host's monotonic clock) of the lease that `fact` reports.
+    pub(crate) fn held(fact: &Fact<'_>) -> Option<(u32, u64, u64)> {
+        let GridEvent::LeaseHeld { partition, token, until_ns } = fact.get()? else { return None };
+        Some((*partition, *token, *until_ns))
+    }
+}
+
+#[cfg(all(feature = "raft", not(feature = "grid")))]
+pub(crate) mod partition_lease {
+    use seed::check::Fact;
+
+    pub(crate) enum GridEvent {}
+
+    pub(crate) fn held(_: &Fact<'_>) -> Option<(u32, u64, u64)> {
+        None
+    }
+}

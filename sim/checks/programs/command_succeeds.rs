@@ -1,0 +1,73 @@
+//! A client's command exits with 0 once everything is healed and the nodes have restarted from the final
+//! fault. During the load it may fail: a tool that loses its connection says so.
+//!
+//! The verdict waits for the end of the run, so that lost data is reported before the failure that it causes.
+//! A command that never exits is reported by the engine.
+
+use std::collections::BTreeMap;
+
+use programs::ProgramEvent;
+use seed::check::{Check, Conclusion, Fact, Finding, View};
+use seed::event::{ClientEvent, KernelEvent, OpEnd};
+use seed::registry::CheckWord;
+
+use crate::common::phase::enters;
+use crate::common::word::{always, plain};
+
+pub const WORD: CheckWord = always(
+    "a client's command exits with 0 after everything is healed and all nodes have restarted",
+    plain::<CommandSucceeds>,
+);
+
+#[derive(Default)]
+struct CommandSucceeds {
+    is_reading_back: bool,
+    /// The command that each client's host runs after the final fault.
+    commands: BTreeMap<usize, String>,
+    /// Why each host's command last failed.
+    reasons: BTreeMap<usize, String>,
+    failure: Option<Finding>,
+}
+
+impl Check for CommandSucceeds {
+    hears!(KernelEvent, ClientEvent, ProgramEvent);
+
+    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+        self.is_reading_back |= enters(fact, "read_back_begins");
+        if !self.is_reading_back {
+            return Ok(());
+        }
+        let reason = match fact.get() {
+            Some(ProgramEvent::Ended { code }) => Some(format!(
+                "with {code} until `within` has passed; raise it if the server is only slow to recover"
+            )),
+            Some(ProgramEvent::Stuck { why }) => Some(format!("because {why}")),
+            _ => None,
+        };
+        self.reasons.extend(reason.map(|reason| (fact.host, reason)));
+        match fact.get() {
+            Some(ClientEvent::Invoked { kind: "run", key, .. }) => {
+                self.commands.insert(fact.host, key.clone());
+            }
+            Some(ClientEvent::Returned { end: OpEnd::Fail, .. }) if self.failure.is_none() => {
+                let Some(command) = self.commands.get(&fact.host) else { return Ok(()) };
+                let reason = self.reasons.get(&fact.host).map_or("", String::as_str);
+                let host = view.name(fact.host);
+                let text = format!(
+                    "a client fails though all is healed; `{command}` fails on {host} {reason}"
+                );
+                self.failure = Some(Finding::at(fact.host, text));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn conclude(&mut self, _: &View<'_>) -> Conclusion {
+        self.failure.take().map_or(Conclusion::Holds, Conclusion::Violated)
+    }
+
+    fn reads_back(&self) -> bool {
+        true
+    }
+}

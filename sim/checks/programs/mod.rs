@@ -1,0 +1,9 @@
+//! Checks of unmodified programs and of the commands that act as their clients.
+
+cfg_if! {
+    if #[cfg(all())] {
+        mod command_succeeds;
+        mod test_setup;
+        mod unanswered;
+    }
+}

@@ -1,0 +1,299 @@
+//! Looks for mistakes in a test of programs, as opposed to bugs in the programs: client output that cannot be
+//! judged, and a setup in which no client succeeds (a wrong port or protocol, a server that is bound to
+//! loopback or exits at startup). It runs in every scenario and fails none; a mistake makes the run `unknown`
+//! or `vacuous`. For `run --keep-history` it also renders the clients' history.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use judge::recorded::Kind;
+use programs::{HistoryEvent, ProgramEvent, Request};
+use seed::Time;
+use seed::check::{Check, Fact, Finding, View};
+use seed::event::{ClientEvent, KernelEvent};
+use seed::evidence::{Evidence, MistakeKind};
+use seed::registry::CheckWord;
+
+use crate::common::word::{measured, plain};
+use crate::generic::client::history::ClientHistory;
+
+pub const WORD: CheckWord = measured(
+    "measures nothing; finds client output that cannot be judged, and setups in which no client succeeds",
+    plain::<TestSetup>,
+);
+
+/// How many of its last lines are quoted of a server and of a client, and how much of each line.
+const SERVER_LINES: usize = 20;
+const CLIENT_LINES: usize = 5;
+const LINE_CHARS_MAX: usize = 300;
+
+/// Attempts of one kind.
+#[derive(Clone, Copy, Default)]
+struct Attempts {
+    made: u64,
+    succeeded: u64,
+}
+
+impl Attempts {
+    fn failed(self) -> u64 {
+        self.made - self.succeeded
+    }
+}
+
+/// What one host has shown of itself.
+#[derive(Default)]
+struct HostOutput {
+    last_lines: VecDeque<String>,
+    /// The addresses that it listens on, and whether each is a loopback address.
+    listens: BTreeSet<(String, bool)>,
+    /// How its program last ended, or why it is not served.
+    trouble: Option<String>,
+}
+
+#[derive(Default)]
+struct TestSetup {
+    hosts: BTreeMap<usize, HostOutput>,
+    /// The hosts of the clients that report a history, and whether each is reading back.
+    clients: BTreeMap<usize, bool>,
+    writes: Attempts,
+    reads: Attempts,
+    final_operations: u64,
+    /// Commands that exited: during the load, and after the final fault.
+    load_commands: Attempts,
+    final_commands: Attempts,
+    /// Whether the run has something that this check cannot assess: clients of another kind, or a node that
+    /// is not a program and has failed.
+    is_foreign: bool,
+    /// The clients whose current run has had an operation succeed.
+    is_served: BTreeSet<usize>,
+    /// A client whose run was served and failed all the same, before any fault had an effect.
+    failed_by_itself: Option<String>,
+    rejected: Option<String>,
+    /// The history and the faults, if the run has an observer.
+    history: ClientHistory,
+    faults: Vec<(Time, String)>,
+}
+
+impl TestSetup {
+    fn program(&mut self, host: usize, event: &ProgramEvent) {
+        let output = self.hosts.entry(host).or_default();
+        match event {
+            ProgramEvent::Printed { text } => {
+                if output.last_lines.len() == SERVER_LINES {
+                    output.last_lines.pop_front();
+                }
+                output.last_lines.push_back(text.chars().take(LINE_CHARS_MAX).collect());
+            }
+            ProgramEvent::Listens { address, only_here } => {
+                output.listens.insert((address.clone(), *only_here));
+            }
+            ProgramEvent::Ended { code } => output.trouble = Some(format!("exited with {code}")),
+            ProgramEvent::Stuck { why } => output.trouble = Some(format!("cannot run: {why}")),
+            ProgramEvent::Unserved { why } => {
+                output.trouble.get_or_insert_with(|| format!("failed: {why}"));
+            }
+            _ => {}
+        }
+    }
+
+    fn kernel(&mut self, fact: &Fact<'_>, event: &KernelEvent, view: &View<'_>) {
+        let has_explained = self.hosts.get(&fact.host).is_some_and(|host| host.trouble.is_some());
+        match event {
+            KernelEvent::Panicked { .. } => self.is_foreign = true,
+            KernelEvent::Exited { error: Some(_) } => self.is_foreign |= !has_explained,
+            KernelEvent::Exited { error: None } => {
+                self.hosts.entry(fact.host).or_default().trouble =
+                    Some("exited with 0".to_string());
+            }
+            KernelEvent::Fault { kind, text } if view.observed() => {
+                let text = judge::Datum::Text(text.clone());
+                let at = fact.at;
+                let line = format!(
+                    "{{:time {at}, :type :info, :process :nemesis, :f :{kind}, :value {text}}}"
+                );
+                self.faults.push((at, line));
+            }
+            _ => {}
+        }
+    }
+
+    fn client(&mut self, host: usize, event: &HistoryEvent, view: &View<'_>) {
+        let is_final = self.clients.get(&host).copied().unwrap_or_default();
+        let mut count = |request: &Request, made: bool, kind: Kind| {
+            self.final_operations += u64::from(is_final && made);
+            if !is_final {
+                let attempts = if request.is_read() { &mut self.reads } else { &mut self.writes };
+                attempts.made += u64::from(made);
+                attempts.succeeded += u64::from(kind == Kind::Ok);
+                self.is_served.extend((kind == Kind::Ok).then_some(host));
+            }
+        };
+        match event {
+            HistoryEvent::Invoked { request, .. } => count(request, true, Kind::Invoke),
+            HistoryEvent::Completed { request, kind, .. } => count(request, false, *kind),
+            HistoryEvent::Reported { request, kind, .. } => count(request, true, *kind),
+            HistoryEvent::RunStarted { is_final } => {
+                self.clients.insert(host, *is_final);
+                self.is_served.remove(&host);
+            }
+            HistoryEvent::RunExited { code } => {
+                let commands =
+                    if is_final { &mut self.final_commands } else { &mut self.load_commands };
+                commands.made += 1;
+                commands.succeeded += u64::from(*code == 0);
+                if *code != 0
+                    && !is_final
+                    && self.is_served.contains(&host)
+                    && !view.faults_had_effect()
+                {
+                    let last = self.hosts.get(&host).and_then(|output| output.last_lines.back());
+                    let name = view.name(host);
+                    let quote = last.map_or(String::new(), |line| format!("\n{name} | {line}"));
+                    self.failed_by_itself.get_or_insert(format!(
+                        "{name} exited with {code} without any fault{quote}"
+                    ));
+                }
+            }
+            HistoryEvent::Rejected { line, why } => {
+                let host = view.name(host);
+                let text = || format!("{host} printed a line that cannot be judged: {why}\n{line}");
+                self.rejected.get_or_insert_with(text);
+            }
+            _ => {}
+        }
+    }
+
+    fn operations(&self) -> u64 {
+        self.writes.made + self.reads.made + self.final_operations
+    }
+
+    /// Whether clients tried and none succeeded, or a server exited before any client started.
+    fn has_no_success(&self, view: &View<'_>) -> bool {
+        if self.is_foreign {
+            return false;
+        }
+        if self.clients.is_empty() {
+            return self.servers(view).any(|(_, host)| host.trouble.is_some());
+        }
+        // A server that answers reads and refuses writes has not been tested either.
+        let decisive = [self.writes, self.reads].into_iter().find(|attempts| attempts.made > 0);
+        let has_ended = view.instants().load_ended.is_some();
+        match decisive {
+            Some(attempts) => attempts.succeeded == 0,
+            None if self.load_commands.succeeded > 0 => false,
+            None if self.operations() == 0 && self.final_commands.succeeded > 0 => false,
+            None => self.load_commands.made > 0 || has_ended,
+        }
+    }
+
+    fn servers(&self, view: &View<'_>) -> impl Iterator<Item = (usize, &HostOutput)> {
+        self.hosts.range(..view.nodes()).map(|(index, host)| (*index, host))
+    }
+
+    /// The likely cause, followed by the last lines of a server and of a client.
+    fn diagnosis(&self, view: &View<'_>) -> String {
+        let exited = self.servers(view).find(|(_, host)| host.trouble.is_some());
+        let server = exited.or_else(|| self.servers(view).next());
+        let clients = || self.hosts.range(view.nodes()..).map(|(index, host)| (*index, host));
+        let client =
+            clients().find(|(_, host)| host.trouble.is_some()).or_else(|| clients().next());
+        let trouble = |(index, host): (usize, &HostOutput)| {
+            Some(format!("{} {}", view.name(index), host.trouble.as_ref()?))
+        };
+        let mut causes: Vec<String> = exited.and_then(trouble).into_iter().collect();
+        if exited.is_none() {
+            let attempts =
+                format!("none of {} operations succeeded", self.writes.made + self.reads.made);
+            let otherwise =
+                if self.operations() > 0 { &attempts } else { "no client command finished" };
+            causes.push(client.and_then(trouble).unwrap_or_else(|| otherwise.to_string()));
+            causes.extend(server.map(|(index, host)| listening(view.name(index), host)));
+        }
+        let mut text = format!("no client succeeded, even without faults: {}", causes.join("; "));
+        let quoted =
+            [server.map(|host| (host, SERVER_LINES)), client.map(|host| (host, CLIENT_LINES))];
+        for ((index, host), most) in quoted.into_iter().flatten() {
+            let lines = host.last_lines.iter().skip(host.last_lines.len().saturating_sub(most));
+            lines.for_each(|line| text.push_str(&format!("\n{} | {line}", view.name(index))));
+        }
+        text
+    }
+
+    fn edn(&self) -> Option<String> {
+        let mut lines = self.history.edn();
+        if lines.is_empty() {
+            return None;
+        }
+        lines.extend(self.faults.iter().cloned());
+        lines.sort_by_key(|(at, _)| *at);
+        Some(lines.into_iter().map(|(_, line)| line + "\n").collect())
+    }
+}
+
+/// Where a server listens.
+fn listening(name: &str, host: &HostOutput) -> String {
+    let address = |(address, is_loopback): &(String, bool)| {
+        let note = if *is_loopback { " (loopback, which other hosts cannot reach)" } else { "" };
+        format!("{address}{note}")
+    };
+    if host.listens.is_empty() {
+        return format!(
+            "{name} listens on no port (if it is slow to start, raise `boot` or the duration)"
+        );
+    }
+    format!("{name} listens on {}", host.listens.iter().map(address).collect::<Vec<_>>().join(", "))
+}
+
+impl Check for TestSetup {
+    hears!(KernelEvent, ClientEvent, ProgramEvent, HistoryEvent);
+
+    fn hears_whole_run(&self) -> bool {
+        true
+    }
+
+    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+        if fact.get::<ClientEvent>().is_some() {
+            self.is_foreign |= !self.clients.contains_key(&fact.host);
+        } else if let Some(event) = fact.get() {
+            self.kernel(fact, event, view);
+        } else if let Some(event) = fact.get() {
+            self.program(fact.host, event);
+        } else if let Some(event) = fact.get() {
+            self.client(fact.host, event, view);
+            if view.observed() {
+                self.history.record(fact.host, fact.at, event);
+            }
+        }
+        Ok(())
+    }
+
+    fn evidence(&self, view: &View<'_>) -> Evidence {
+        let mut evidence = Evidence::default();
+        evidence.history = self.edn();
+        if let Some(text) = &self.rejected {
+            return evidence.mistake(MistakeKind::ClientOutput, text);
+        }
+        if self.has_no_success(view) {
+            return evidence.mistake(MistakeKind::Setup, self.diagnosis(view));
+        }
+        if self.clients.is_empty() {
+            return evidence;
+        }
+        if let Some(text) =
+            self.failed_by_itself.as_ref().filter(|_| self.load_commands.succeeded == 0)
+        {
+            return evidence.gap(format!("every client run of the load failed; {text}"));
+        }
+        if self.operations() > 0 {
+            let failures = [
+                (self.writes.failed() + self.reads.failed(), "operations failed or timed out"),
+                (self.load_commands.failed(), "client runs failed"),
+            ];
+            let failures = failures.into_iter().filter(|(count, _)| *count > 0);
+            return failures.fold(evidence, |evidence, (count, what)| evidence.count(count, what));
+        }
+        let commands = self.load_commands.succeeded + self.final_commands.succeeded;
+        evidence
+            .count(0, "operations printed by the clients")
+            .count(commands, "commands exited with 0")
+    }
+}

@@ -1,0 +1,13 @@
+//! Group ids in findings.
+
+/// The group id of the grid's partition 0. The offset separates partition leases from Raft groups' leases.
+pub(super) const PARTITIONS: u32 = 1 << 16;
+
+/// A suffix such as ` of group 3`. It is empty for group 1, which is the only group of most nodes.
+pub(super) fn of_group(group: u32) -> String {
+    match group.checked_sub(PARTITIONS) {
+        Some(partition) => format!(" of partition {partition}"),
+        None if group <= 1 => String::new(),
+        None => format!(" of group {group}"),
+    }
+}

@@ -1,0 +1,40 @@
+//! Should be seen now and then: the leader is another node than the leader before. A sweep in which
+//! the leader never changes has tested no election after the first.
+//!
+//! The first leader is no change, nor is the same node in a new term; what follows the blackout
+//! does not count. The number per run is the measure `leader_changes`.
+
+use std::collections::BTreeMap;
+
+use raft_driver::event::RaftEvent;
+use seed::check::Fact;
+use seed::registry::CheckWord;
+
+use crate::common::word::sometimes;
+use crate::raft::counter::seen;
+
+pub const WORD: CheckWord = sometimes("another node became the leader", |a| seen(a, sees()));
+
+fn sees() -> impl FnMut(&Fact<'_>) -> bool {
+    let mut leaders = BTreeMap::new();
+    move |fact| {
+        let Some(RaftEvent::Leader { group, .. }) = fact.get() else { return false };
+        leaders.insert(*group, fact.host).is_some_and(|before| before != fact.host)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::counter::tests::count;
+
+    #[test]
+    fn only_another_node_is_a_change() {
+        let leads =
+            |group| RaftEvent::Leader { group, term: 1, last_index: 0, last_term: 0, chain: 0 };
+        let one = leads(0);
+        let other = leads(1);
+        assert_eq!(count(sees(), &[(1, &one), (1, &one), (2, &other)]), 0);
+        assert_eq!(count(sees(), &[(1, &one), (2, &other), (2, &one)]), 1);
+    }
+}

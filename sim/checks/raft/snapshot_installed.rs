@@ -1,0 +1,36 @@
+//! Should be seen now and then: a node got its state as a snapshot from a peer, because the log it
+//! lacked was gone. What follows the blackout does not count.
+//!
+//! How often, per run, is the measure `snapshots_installed`. Source: Raft, section 7.
+
+use raft_driver::event::RaftEvent;
+use seed::check::Fact;
+use seed::registry::CheckWord;
+
+use crate::common::word::sometimes;
+use crate::raft::counter::seen;
+
+pub const WORD: CheckWord =
+    sometimes("a node got its state as a snapshot from a peer", |a| seen(a, sees));
+
+fn sees(fact: &Fact<'_>) -> bool {
+    matches!(fact.get(), Some(RaftEvent::SnapshotInstalled { .. }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::counter::tests::count;
+
+    #[test]
+    fn what_a_peer_sent_counts_and_an_own_snapshot_does_not() {
+        let installed =
+            RaftEvent::SnapshotInstalled { group: 0, index: 9, term: 2, chain: 7, state_hash: 5 };
+        let took_ns = 5;
+        let serialized_ns = 4;
+        let own =
+            RaftEvent::SnapshotFinished { group: 0, index: 9, bytes: 1, took_ns, serialized_ns };
+        assert_eq!(count(sees, &[(0, &own)]), 0);
+        assert_eq!(count(sees, &[(0, &installed), (0, &own), (0, &installed)]), 2);
+    }
+}
