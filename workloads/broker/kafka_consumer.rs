@@ -16,8 +16,10 @@ use host::settings::Text;
 use host::unit::Size;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 
-use crate::progress::Progress;
-use crate::{Anew, kafka, kafka_records, kv};
+use crate::broker::{kafka, kafka_records};
+use crate::common::per_run::PerRun;
+use crate::common::progress::Progress;
+use crate::common::timing;
 
 host::settings! {
     /// Where a client begins.
@@ -54,7 +56,7 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
     kafka::good_topic(&params.topic.0)?;
     let clients = params.clients;
     let start = move || KafkaConsumer { params: params.clone(), progress: Progress::default() };
-    Ok(Anew { clients, start })
+    Ok(PerRun { clients, start })
 }
 
 struct KafkaConsumer {
@@ -81,7 +83,7 @@ impl Load for KafkaConsumer {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             self.progress.start(&client);
-            kv::begin(&client, self.params.stagger).await;
+            timing::begin(&client, self.params.stagger).await;
             let clock = client.host.clock();
             let thread = client.host.thread(kafka::IO);
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);

@@ -9,7 +9,7 @@ use judge::recorded::{Entry, Kind};
 use programs::{OutputLine, Request};
 
 use super::line::{Printed, parse};
-use crate::reporter::{Pending, Reporter};
+use crate::generic::reporter::{Pending, Reporter};
 
 /// How much of a rejected line is quoted.
 const QUOTED_CHARS_MAX: usize = 200;

@@ -12,14 +12,14 @@ use broker::event::RecordEvent;
 use bytes::Bytes;
 use host::settings::{Field, Settings, Text, Word as Choice};
 use host::unit::Size;
-use host::{Mono, Thread};
+use host::{Mono, Thread, Until};
 use seed::workload::{Client, Load, Workload};
 use tokio::sync::mpsc;
 
-use crate::kafka_content::pool;
-use crate::kafka_records::{Voice, Written, record};
-use crate::kv::{self, Content};
-use crate::{Anew, Until};
+use crate::broker::kafka_content::pool;
+use crate::broker::kafka_records::{Voice, Written, record};
+use crate::common::per_run::PerRun;
+use crate::common::values::{self, Content};
 
 /// The thread of a client's connections.
 pub(crate) const IO: &str = "client";
@@ -130,7 +130,7 @@ pub(crate) fn good_topic(name: &str) -> Result<(), String> {
 impl Common {
     /// Checks what no single range can say.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        kv::sizes(self.value, self.value_max)?;
+        values::sizes(self.value, self.value_max)?;
         good_topic(&self.topic.0)?;
         if self.idempotent && self.acks != Acks::All {
             return Err("idempotent producers need acks = \"all\"".into());
@@ -298,7 +298,7 @@ where
         let pool = pool(kind);
         Produces { params, kind, pool, written: Written::default() }
     };
-    Anew { clients, start }
+    PerRun { clients, start }
 }
 
 /// What a record that is handed in now says of its time, in ms since 1970: the time of a clock that does not
@@ -386,8 +386,8 @@ mod tests {
     #[test]
     fn the_parameters_of_a_load_are_one_flat_list_without_doubles() {
         for fields in [
-            With::<crate::kafka_async::Params>::fields(),
-            With::<crate::kafka_sync::Params>::fields(),
+            With::<crate::broker::kafka_async::Params>::fields(),
+            With::<crate::broker::kafka_sync::Params>::fields(),
         ] {
             let mut names: Vec<&str> = fields.iter().map(|f| f.name).collect();
             names.sort_unstable();

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use host::unit::Ratio;
 
-use crate::kv::{self, Content};
+use crate::common::values::{self, Content};
 
 /// The length of the pool of lines, of which values are at most the longest part.
 const LINES: usize = 4 << 20;
@@ -19,8 +19,8 @@ static JSON: LazyLock<Bytes> = LazyLock::new(|| lines(LINES).into());
 /// The pool of that kind.
 pub(crate) fn pool(kind: Content) -> Bytes {
     match kind {
-        Content::Random => kv::POOL.clone(),
-        Content::Pattern => kv::pool(kind, Ratio(0)),
+        Content::Random => values::POOL.clone(),
+        Content::Pattern => values::pool(kind, Ratio(0)),
         Content::Json => JSON.clone(),
     }
 }

@@ -23,9 +23,11 @@ use seed::event::OpEnd;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 use store::client::{Client as Store, Found, Item, Listing, Manners, Outcome};
 
-use crate::Anew;
-use crate::kv::{self, Ledger, value_id};
-use crate::progress::Progress;
+use crate::common::per_run::PerRun;
+use crate::common::progress::Progress;
+use crate::common::timing;
+use crate::common::values;
+use crate::store::kv::{self, Ledger, value_id};
 
 host::settings! {
     /// The parameters of `kv_mixed`.
@@ -69,7 +71,7 @@ pub const ABOUT: &str = "Clients put, delete, compare and set, get and range ove
                          share, and read every key back after a blackout.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
-    let sizes = kv::sizes(params.value, params.value_max)?;
+    let sizes = values::sizes(params.value, params.value_max)?;
     let all: u32 = params.shares().iter().map(|(_, share)| share.0).sum();
     if all > 1_000_000 {
         let all = f64::from(all) / 10_000.0;
@@ -77,7 +79,7 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
             "gets, deletes, cas, ranges and transfers are {all}% together; allowed: up to 100%"
         ));
     }
-    Ok(Anew { clients: params.clients, start: move || load(&params, sizes) })
+    Ok(PerRun { clients: params.clients, start: move || load(&params, sizes) })
 }
 
 fn load(params: &Params, sizes: (u64, u64)) -> MixedLoad {
@@ -179,10 +181,10 @@ impl MixedLoad {
             op,
             kind,
             key: rng.below(self.params.key_space),
-            value: kv::draw_value(&kv::POOL, self.sizes, rng),
+            value: kv::draw_value(&values::POOL, self.sizes, rng),
             keys: rng.between(1, SLICE),
             member: rng.below(members as u64) as usize,
-            pause: kv::draw_span(self.params.think, rng),
+            pause: timing::draw_span(self.params.think, rng),
         }
     }
 }
@@ -310,7 +312,7 @@ impl Load for MixedLoad {
             self.progress.start(&client);
             let store = kv::dial(&client, self.params.manners());
             let mut worker = Worker { load: &self, client: &client, store, seen: BTreeMap::new() };
-            kv::begin(&client, self.params.stagger).await;
+            timing::begin(&client, self.params.stagger).await;
             let ops = kv::ops(client.index, self.params.clients, self.params.count);
             for op in ops {
                 let members = client.members.all.len();
@@ -347,7 +349,7 @@ mod tests {
         for (key, text) in settings {
             host::settings::Settings::set(&mut params, key, text).expect("a good setting");
         }
-        load(&params, kv::sizes(params.value, params.value_max).expect("good sizes"))
+        load(&params, values::sizes(params.value, params.value_max).expect("good sizes"))
     }
 
     fn draw(load: &MixedLoad, op: u64) -> Asked {

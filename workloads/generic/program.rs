@@ -18,9 +18,10 @@ use programs::{OutputLine, Program, ProgramEvent, run_with_listener};
 use seed::event::OpEnd;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 
-use crate::kv::draw_span;
-use crate::reporter::Reporter;
-use crate::{Anew, lock};
+use crate::common::mutex::lock;
+use crate::common::per_run::PerRun;
+use crate::common::timing::draw_span;
+use crate::generic::reporter::Reporter;
 use transcript::Transcript;
 
 host::settings! {
@@ -61,7 +62,7 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
     }
     let clients = params.clients;
     let start = move || Command { params: params.clone(), load_runs: Mutex::default() };
-    Ok(Anew { clients, start })
+    Ok(PerRun { clients, start })
 }
 
 struct Command {

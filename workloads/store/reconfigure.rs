@@ -19,8 +19,10 @@ use seed::event::OpEnd;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 use store::client::{Client as Store, Outcome, Target};
 
-use crate::admin::AdminRequests;
-use crate::{Anew, kv};
+use crate::common::per_run::PerRun;
+use crate::common::timing;
+use crate::store::admin::AdminRequests;
+use crate::store::kv;
 
 host::settings! {
     /// The parameters of `reconfigure`.
@@ -52,7 +54,7 @@ pub const ABOUT: &str =
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let clients = params.clients;
     let start = move || Changes { params: params.clone(), requests: AdminRequests::default() };
-    Ok(Anew { clients, start })
+    Ok(PerRun { clients, start })
 }
 
 /// The load of one run.
@@ -165,7 +167,7 @@ impl Changes {
         let least = self.params.least as usize;
         let catch_up = rng.below(1_000_000) < u64::from(self.params.catch_up.0);
         let all = rng.below(1_000_000) < u64::from(self.params.replace_all.0);
-        let pause = kv::draw_span(self.params.think, rng);
+        let pause = timing::draw_span(self.params.think, rng);
         let first = rng.below(KINDS.len() as u64) as usize;
         // What cannot be done now gives way to the next kind.
         let kinds = KINDS.iter().cycle().skip(first).take(KINDS.len()).copied();
@@ -207,7 +209,7 @@ impl Load for Changes {
             let hosts = client.members.all.len() as u64;
             let mut store = kv::dial(&client, Default::default());
             let mut group = Group::begins(hosts, self.params.voters);
-            kv::begin(&client, self.params.stagger).await;
+            timing::begin(&client, self.params.stagger).await;
             for op in kv::ops(client.index, self.params.clients, self.params.count) {
                 let asked = self.draw(hosts, &group, &mut host.rng("load", op));
                 if !client.skips(op) {

@@ -1,116 +1,32 @@
-//! What the loads on the store share: values, the ledger of what was asked for, and the reading
-//! back after a blackout.
+//! What the workloads of the store share: the client, the record of what was written, and the read-back after
+//! the final power loss.
 //!
-//! Values are slices of one pool of noise that all runs of the process share: a value of a megabyte
-//! is never made or copied, and does not depend on the seed. A pool that compresses is a short pattern
-//! that repeats, with noise in between: its share of bytes decides how far it compresses. A value is
-//! recognised by the client and the operation that the store keeps with it, and is damaged if its
-//! bytes are not the ones that were asked for under these. Left out: telling a value that came twice
-//! from one that came once.
+//! A value is identified by the client and the operation that the store keeps with it. It is damaged if its
+//! bytes differ from those that this operation wrote.
+//!
+//! Not supported: telling a value that was applied twice from one that was applied once.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use host::Rng;
-use host::unit::{Ratio, Size, Span, nanos};
 use seed::event::OpEnd;
 use seed::workload::Client;
 use store::client::{Client as Store, Found, Manners, Outcome, Pauses, Twice};
 
-use crate::lock;
+use crate::common::mutex::lock;
+use crate::common::values::STARTS;
 
-/// Where values may begin in the pool.
-const STARTS: usize = 4 << 20;
-/// The longest value.
-const LONGEST: usize = 16_000_000;
 /// What a value that is not the one written is recorded as.
 const DAMAGED: u64 = u64::MAX;
-
-host::settings! {
-    /// What values are made of: noise, a short pattern that repeats, or lines of JSON.
-    pub enum Content { Random = "random", Pattern = "pattern", Json = "json" }
-}
-
-/// The pool of noise.
-pub(crate) static POOL: LazyLock<Bytes> = LazyLock::new(|| noise(STARTS + LONGEST).into());
-
-/// Bytes of a pool in which the wanted share is noise once.
-const STRETCH: usize = 4096;
-const PATTERN: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ";
-
-/// Pools of patterns, by the share of noise in millionths.
-static PATTERNS: Mutex<BTreeMap<u32, Bytes>> = Mutex::new(BTreeMap::new());
-
-/// The pool of which values are slices.
-pub(crate) fn pool(content: Content, random_share: Ratio) -> Bytes {
-    match content {
-        Content::Pattern => {
-            let mut made = lock(&PATTERNS);
-            made.entry(random_share.0).or_insert_with(|| patterned(random_share.0).into()).clone()
-        }
-        _ => POOL.clone(),
-    }
-}
-
-/// A pattern with noise at the beginning of each stretch.
-fn patterned(ppm: u32) -> Vec<u8> {
-    let mut out: Vec<u8> = PATTERN.iter().copied().cycle().take(POOL.len()).collect();
-    // Noise that is due up to a position, so that a share of less than a byte per stretch adds up.
-    let due = |at: usize| at * ppm as usize / 1_000_000;
-    for from in (0..out.len()).step_by(STRETCH) {
-        let to = out.len().min(from + STRETCH);
-        let noisy = from..from + due(to) - due(from);
-        out[noisy.clone()].copy_from_slice(&POOL[noisy]);
-    }
-    out
-}
-
-/// The same pseudo-random bytes at all times (splitmix64).
-fn noise(len: usize) -> Vec<u8> {
-    let mut out = Vec::with_capacity(len + 8);
-    let mut state = 0_u64;
-    while out.len() < len {
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        out.extend_from_slice(&(z ^ (z >> 31)).to_le_bytes());
-    }
-    out.truncate(len);
-    out
-}
-
-/// The sizes of values that `value` and `value_max` stand for; with 0 as the greatest, all are
-/// alike.
-pub(crate) fn sizes(value: Size, value_max: Size) -> Result<(u64, u64), String> {
-    match value_max.0 {
-        0 => Ok((value.0, value.0)),
-        most if most < value.0 => {
-            Err("value_max is smaller than value; give the least size as value".into())
-        }
-        most => Ok((value.0, most)),
-    }
-}
 
 /// Draws a value: its size, then where it begins in the pool.
 pub(crate) fn draw_value(pool: &Bytes, (least, most): (u64, u64), rng: &mut Rng) -> Bytes {
     let len = rng.between(least, most) as usize;
     let start = rng.below(STARTS as u64) as usize;
     pool.slice(start..start + len)
-}
-
-/// Draws a duration.
-pub(crate) fn draw_span(span: Span, rng: &mut Rng) -> Duration {
-    Duration::from_nanos(rng.between(nanos(span.min), nanos(span.max)))
-}
-
-/// Waits for a client's beginning, drawn between zero and `stagger`.
-pub(crate) async fn begin(client: &Client, stagger: Duration) {
-    let span = Span { min: Duration::ZERO, max: stagger };
-    let pause = draw_span(span, &mut client.host.rng("start", 0));
-    client.host.clock().sleep(pause).await;
 }
 
 /// The operations of a client: those of all clients are dealt out in turn.
@@ -209,6 +125,7 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::common::values::POOL;
 
     #[test]
     fn every_operation_belongs_to_one_client() {
@@ -229,28 +146,6 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_has_its_share_of_noise() {
-        for ppm in [0, 100, 7_000, 250_000, 1_000_000] {
-            let made = patterned(ppm);
-            let letters = PATTERN.iter().cycle();
-            let others = made.iter().zip(letters).filter(|(a, b)| a != b).count();
-            let noise = made.len() * ppm as usize / 1_000_000;
-            // A byte of noise is a letter of the pattern now and then.
-            assert!((noise * 98 / 100..=noise).contains(&others), "{others} of {noise}");
-        }
-        let again = pool(Content::Pattern, Ratio(7_000));
-        assert_eq!(again.as_ptr(), pool(Content::Pattern, Ratio(7_000)).as_ptr());
-        assert_eq!(pool(Content::Random, Ratio(7_000)).as_ptr(), POOL.as_ptr());
-    }
-
-    #[test]
-    fn sizes_that_run_backwards_are_refused() {
-        assert_eq!(sizes(Size(5), Size(0)), Ok((5, 5)));
-        assert_eq!(sizes(Size(5), Size(7)), Ok((5, 7)));
-        assert!(sizes(Size(5), Size(4)).unwrap_err().contains("value_max is smaller"));
-    }
-
-    #[test]
     fn damage_is_told_from_what_was_written() {
         let ledger = Ledger::default();
         let id = value_id(1, 5);
@@ -258,12 +153,5 @@ mod tests {
         assert_eq!(ledger.recognise(1, 5, &Bytes::from(b"noise".to_vec())), id);
         assert_eq!(ledger.recognise(1, 5, &Bytes::from_static(b"noisy")), DAMAGED);
         assert_eq!(ledger.recognise(9, 9, &Bytes::from_static(b"noise")), value_id(9, 9));
-    }
-
-    #[test]
-    fn the_noise_is_always_the_same() {
-        assert_eq!(noise(4), noise(9)[..4]);
-        assert_eq!(noise(9).len(), 9);
-        assert_eq!(noise(4), [0xaf, 0xcd, 0x1d, 0x7b]);
     }
 }

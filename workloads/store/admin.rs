@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use seed::workload::{Client, RunProbe};
 use store::client::{LATE, NOBODY, Outcome, STRANGERS};
 
-use crate::lock;
+use crate::common::mutex::lock;
 
 /// The requests of all clients of one load.
 #[derive(Default)]

@@ -25,12 +25,12 @@ use seed::event::KernelEvent;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 use tokio::sync::oneshot::Receiver;
 
-use crate::Anew;
-use crate::kafka::{self, Acks, Common, LEAST, Made};
-use crate::kafka_content::pool;
-use crate::kafka_records::{self, HEAD, Written, number, writer};
-use crate::kv::Content;
-use crate::v8::{self, Heap};
+use crate::broker::kafka::{self, Acks, Common, LEAST, Made};
+use crate::broker::kafka_content::pool;
+use crate::broker::kafka_records::{self, HEAD, Written, number, writer};
+use crate::broker::v8::{self, Heap};
+use crate::common::per_run::PerRun;
+use crate::common::values::Content;
 
 /// The most workers of a pool, and the threads that V8 has beside them for all.
 const WORKERS: u64 = 64;
@@ -111,7 +111,7 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
         let common = common.clone();
         Pool { params, common, written: Written::default(), values: pool(Content::Json) }
     };
-    Ok(Anew { clients: 1, start })
+    Ok(PerRun { clients: 1, start })
 }
 
 impl Params {

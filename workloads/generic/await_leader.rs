@@ -14,7 +14,7 @@ use std::time::Duration;
 use seed::event::OpEnd;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 
-use crate::Anew;
+use crate::common::per_run::PerRun;
 
 /// What ends a process, by the words of events.
 const DEATHS: [&str; 2] = ["crashed", "power_lost"];
@@ -36,7 +36,7 @@ pub const ABOUT: &str = "Asks for nothing: the load is over when so many process
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let start = move || AwaitLeader { params: params.clone(), ..AwaitLeader::default() };
-    Ok(Anew { clients: 1, start })
+    Ok(PerRun { clients: 1, start })
 }
 
 #[derive(Default)]

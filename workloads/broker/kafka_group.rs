@@ -18,8 +18,10 @@ use host::settings::Text;
 use host::unit::{Ratio, Size, Span};
 use seed::workload::{Client, ClientFuture, Load, Workload};
 
-use crate::progress::Progress;
-use crate::{Anew, kafka, kafka_records, kv};
+use crate::broker::{kafka, kafka_records};
+use crate::common::per_run::PerRun;
+use crate::common::progress::Progress;
+use crate::common::timing;
 
 /// How long the first client asks after a blackout.
 const UNREADABLE: Duration = Duration::from_secs(8);
@@ -89,7 +91,7 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
         return Err("heartbeat must be shorter than session".into());
     }
     let clients = params.clients;
-    Ok(Anew {
+    Ok(PerRun {
         clients,
         start: move || KafkaGroup { params: params.clone(), ..KafkaGroup::default() },
     })
@@ -131,9 +133,9 @@ impl KafkaGroup {
     /// How long a member takes for the batch of that number.
     fn takes(&self, client: &Client, began: Mono, batch: u64) -> Takes {
         let mut rng = client.host.rng("group_work", batch);
-        let works = kv::draw_span(self.params.work, &mut rng);
+        let works = timing::draw_span(self.params.work, &mut rng);
         match rng.chance(self.params.stalls.0) && !self.is_calm(client, began) {
-            true => Takes { works, stands: kv::draw_span(self.params.stall, &mut rng) },
+            true => Takes { works, stands: timing::draw_span(self.params.stall, &mut rng) },
             false => Takes { works, stands: Duration::ZERO },
         }
     }
@@ -145,7 +147,7 @@ impl Load for KafkaGroup {
             let clock = client.host.clock();
             let began = clock.now();
             self.progress.start(&client);
-            kv::begin(&client, self.params.stagger).await;
+            timing::begin(&client, self.params.stagger).await;
             let thread = client.host.thread(kafka::IO);
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
             let partitions = cluster.topic(&self.params.topic.0).await;
@@ -154,7 +156,7 @@ impl Load for KafkaGroup {
             let batches = AtomicU64::new(0);
             for life in 0.. {
                 let mut rng = client.host.rng("group_life", life);
-                let stays = kv::draw_span(self.params.stays, &mut rng);
+                let stays = timing::draw_span(self.params.stays, &mut rng);
                 let stays = if stays.is_zero() || self.is_calm(&client, began) {
                     Duration::MAX
                 } else {
@@ -166,7 +168,7 @@ impl Load for KafkaGroup {
                     self.takes(&client, began, batches.fetch_add(1, Ordering::Relaxed))
                 };
                 member.take_part(clock.now() + stays, works).await;
-                clock.sleep(kv::draw_span(self.params.away, &mut rng)).await;
+                clock.sleep(timing::draw_span(self.params.away, &mut rng)).await;
             }
         })
     }

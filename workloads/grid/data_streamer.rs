@@ -25,12 +25,13 @@ use grid::client::{Client as Grid, Refusal, Ways};
 use grid::rows::{self, BODY_MAX, Gathering, ROW_BYTES, ROWS_MAX, Rows};
 use grid::stream::StreamEvent;
 use host::unit::{Size, show_size};
-use host::{Mono, Plant, Task, Thread, Work};
+use host::{Mono, Plant, Task, Thread, Until, Work};
 use seed::event::OpEnd;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 use tokio::sync::Notify;
 
-use crate::{Anew, Until, lock};
+use crate::common::mutex::lock;
+use crate::common::per_run::PerRun;
 
 /// Rows that are produced at a time, and the buffer of a publisher that blocks.
 const PORTION: u64 = 256;
@@ -90,7 +91,7 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
         return Err(format!("page is at most {most} with rows of {}", show_size(params.row)));
     }
     let start = move || StreamLoad { params: params.clone(), told: Mutex::default() };
-    Ok(Anew { clients: 1, start })
+    Ok(PerRun { clients: 1, start })
 }
 
 /// What the client was told of the batches of each partition.

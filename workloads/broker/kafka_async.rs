@@ -14,13 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::unit::{Span, nanos};
-use host::{Mono, Rng, Thread, Work};
+use host::{Mono, Rng, Thread, Until, Work};
 use seed::workload::{Client, ClientFuture, Load, Workload};
 
-use crate::Until;
-use crate::kafka::{self, LEAST, Made, Partitioner, Produces, With};
-use crate::kafka_records::{self, HEAD, number, writer};
-use crate::kv;
+use crate::broker::kafka::{self, LEAST, Made, Partitioner, Produces, With};
+use crate::broker::kafka_records::{self, HEAD, number, writer};
+use crate::common::timing;
 
 /// Records of a burst where no rate says how many.
 const BURST: u64 = 64;
@@ -105,7 +104,7 @@ impl Produces<Params> {
                 let mut rng = client.host.rng("load", burst);
                 self.burst((client, thread), made, handed..due, &mut rng).await;
                 if own.rate == 0 {
-                    clock.sleep(kv::draw_span(own.think, &mut rng)).await;
+                    clock.sleep(timing::draw_span(own.think, &mut rng)).await;
                     clock.sleep_until(began + LEAST * (due - handed) as u32).await;
                 }
                 handed = due;
@@ -153,7 +152,7 @@ impl Load for Produces<Params> {
         Box::pin(async move {
             let common = &self.params.common;
             common.declare(&client, &self.written);
-            kv::begin(&client, common.stagger).await;
+            timing::begin(&client, common.stagger).await;
             let thread = common.thread(&client);
             let cluster = common.reach(&client).await;
             let made = common.producer(&client, &cluster, (0, 1), &self.written);

@@ -16,10 +16,10 @@ use judge::recorded::Kind;
 use programs::ProgramEvent;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 
-use crate::Anew;
-use crate::kv::{begin, draw_span};
-use crate::reporter::Reporter;
-use crate::wire::{Answer, Line, Protocol, Request};
+use crate::common::per_run::PerRun;
+use crate::common::timing::{begin, draw_span};
+use crate::generic::reporter::Reporter;
+use crate::generic::wire::{Answer, Line, Protocol, Request};
 
 host::settings! {
     /// The parameters of `wire_put`.
@@ -63,7 +63,7 @@ const REASON_CHARS_MAX: usize = 160;
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let clients = params.clients;
     let start = move || WirePut { params: params.clone() };
-    Ok(Anew { clients, start })
+    Ok(PerRun { clients, start })
 }
 
 struct WirePut {

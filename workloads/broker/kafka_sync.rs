@@ -19,9 +19,9 @@ use host::unit::Span;
 use host::{Rng, Thread, Work};
 use seed::workload::{Client, ClientFuture, Load, Workload};
 
-use crate::kafka::{self, Partitioner, Produces, With};
-use crate::kafka_records::{self, HEAD, number, writer};
-use crate::kv;
+use crate::broker::kafka::{self, Partitioner, Produces, With};
+use crate::broker::kafka_records::{self, HEAD, number, writer};
+use crate::common::timing;
 
 /// What a thread waits whose record is left out of the plan: about as long as one would take.
 const LEFT_OUT: Duration = Duration::from_millis(1);
@@ -83,7 +83,7 @@ impl Produces<Params> {
             Partitioner::Drawn => drawn,
             Partitioner::RoundRobin => op % common.partitions,
         };
-        Asked { partition, content, pause: kv::draw_span(self.params.own.think, rng) }
+        Asked { partition, content, pause: timing::draw_span(self.params.own.think, rng) }
     }
 
     /// How many producers a client has.
@@ -138,7 +138,7 @@ impl Load for Produces<Params> {
         Box::pin(async move {
             let common = &self.params.common;
             common.declare(&client, &self.written);
-            kv::begin(&client, common.stagger).await;
+            timing::begin(&client, common.stagger).await;
             let thread = common.thread(&client);
             let cluster = common.reach(&client).await;
             let threads = self.params.own.threads;

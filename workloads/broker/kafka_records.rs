@@ -15,9 +15,9 @@ use bytes::Bytes;
 use seed::event::OpEnd;
 use seed::workload::Client;
 
-use crate::kafka_content::{pool, starts_at};
-use crate::kv::Content;
-use crate::progress::Progress;
+use crate::broker::kafka_content::{pool, starts_at};
+use crate::common::progress::Progress;
+use crate::common::values::Content;
 
 /// Bytes of a value that say whose record it is.
 pub(crate) const HEAD: u64 = 16;

@@ -20,9 +20,11 @@ use seed::event::OpEnd;
 use seed::workload::{Client, ClientFuture, Load, Workload};
 use store::client::{Client as Store, Manners};
 
-use crate::Anew;
-use crate::kv::{self, Content, Ledger, value_id};
-use crate::progress::Progress;
+use crate::common::per_run::PerRun;
+use crate::common::progress::Progress;
+use crate::common::timing;
+use crate::common::values::{self, Content};
+use crate::store::kv::{self, Ledger, value_id};
 
 host::settings! {
     /// Whose keys are.
@@ -81,17 +83,17 @@ pub const ABOUT: &str =
     "Clients put values into the store, one after another, and read them back after a blackout.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
-    let sizes = kv::sizes(params.value, params.value_max)?;
+    let sizes = values::sizes(params.value, params.value_max)?;
     if params.random_share.0 > 0 && params.content == Content::Random {
         return Err(
             "random_share says nothing about content = \"random\", which is all noise".into()
         );
     }
-    Ok(Anew { clients: params.clients, start: move || load(&params, sizes) })
+    Ok(PerRun { clients: params.clients, start: move || load(&params, sizes) })
 }
 
 fn load(params: &Params, sizes: (u64, u64)) -> KvLoad {
-    let pool = kv::pool(params.content, params.random_share);
+    let pool = values::pool(params.content, params.random_share);
     KvLoad {
         params: params.clone(),
         sizes,
@@ -128,7 +130,7 @@ impl KvLoad {
             Keys::Own => format!("{name}-{op}"),
             Keys::Shared => format!("k{shared}"),
         };
-        Put { op, key, value, pause: kv::draw_span(self.params.think, rng) }
+        Put { op, key, value, pause: timing::draw_span(self.params.think, rng) }
     }
 
     async fn put(&self, client: &Client, store: &mut Store, put: &Put) {
@@ -153,7 +155,7 @@ impl Load for KvLoad {
             if self.params.connects_first {
                 store.connect(self.params.within).await;
             }
-            kv::begin(&client, self.params.stagger).await;
+            timing::begin(&client, self.params.stagger).await;
             let ops = kv::ops(client.index, self.params.clients, self.params.count);
             for op in ops {
                 let put = self.draw(host.name(), op, &mut host.rng("load", op));
@@ -194,7 +196,7 @@ mod tests {
         for (key, text) in settings {
             host::settings::Settings::set(&mut params, key, text).expect("a good setting");
         }
-        load(&params, kv::sizes(params.value, params.value_max).expect("good sizes"))
+        load(&params, values::sizes(params.value, params.value_max).expect("good sizes"))
     }
 
     fn draw(load: &KvLoad, op: u64) -> Put {

@@ -15,8 +15,9 @@ use seed::event::OpEnd;
 use seed::workload::{Client, ClientFuture, Load, Named, Workload};
 use store::client::{Client as Store, Membership, Outcome, Target};
 
-use crate::admin::AdminRequests;
-use crate::{Anew, kv};
+use crate::common::per_run::PerRun;
+use crate::store::admin::AdminRequests;
+use crate::store::kv;
 
 host::settings! {
     /// What an operator does.
@@ -81,7 +82,7 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
         _ => {
             let start =
                 move || Operator { params: params.clone(), requests: AdminRequests::default() };
-            Ok(Anew { clients: 1, start })
+            Ok(PerRun { clients: 1, start })
         }
     }
 }

@@ -1,0 +1,116 @@
+//! The bytes that workloads write. Values are slices of pools that all runs of the process share, so a large
+//! value is never allocated or copied and does not depend on the seed. A compressible pool is a short repeating
+//! pattern with noise in between; the share of noise sets the compression ratio.
+
+use std::collections::BTreeMap;
+use std::sync::{LazyLock, Mutex};
+
+use bytes::Bytes;
+use host::unit::{Ratio, Size};
+
+use crate::common::mutex::lock;
+
+/// Where values may begin in the pool.
+pub(crate) const STARTS: usize = 4 << 20;
+/// The longest value.
+const LONGEST: usize = 16_000_000;
+
+host::settings! {
+    /// What values are made of: noise, a short pattern that repeats, or lines of JSON.
+    pub enum Content { Random = "random", Pattern = "pattern", Json = "json" }
+}
+
+/// The pool of noise.
+pub(crate) static POOL: LazyLock<Bytes> = LazyLock::new(|| noise(STARTS + LONGEST).into());
+
+/// Bytes of a pool in which the wanted share is noise once.
+const STRETCH: usize = 4096;
+const PATTERN: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ";
+
+/// Pools of patterns, by the share of noise in millionths.
+static PATTERNS: Mutex<BTreeMap<u32, Bytes>> = Mutex::new(BTreeMap::new());
+
+/// The pool of which values are slices.
+pub(crate) fn pool(content: Content, random_share: Ratio) -> Bytes {
+    match content {
+        Content::Pattern => {
+            let mut made = lock(&PATTERNS);
+            made.entry(random_share.0).or_insert_with(|| patterned(random_share.0).into()).clone()
+        }
+        _ => POOL.clone(),
+    }
+}
+
+/// A pattern with noise at the beginning of each stretch.
+fn patterned(ppm: u32) -> Vec<u8> {
+    let mut out: Vec<u8> = PATTERN.iter().copied().cycle().take(POOL.len()).collect();
+    // Noise that is due up to a position, so that a share of less than a byte per stretch adds up.
+    let due = |at: usize| at * ppm as usize / 1_000_000;
+    for from in (0..out.len()).step_by(STRETCH) {
+        let to = out.len().min(from + STRETCH);
+        let noisy = from..from + due(to) - due(from);
+        out[noisy.clone()].copy_from_slice(&POOL[noisy]);
+    }
+    out
+}
+
+/// The same pseudo-random bytes at all times (splitmix64).
+fn noise(len: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(len + 8);
+    let mut state = 0_u64;
+    while out.len() < len {
+        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = state;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        out.extend_from_slice(&(z ^ (z >> 31)).to_le_bytes());
+    }
+    out.truncate(len);
+    out
+}
+
+/// The sizes of values that `value` and `value_max` stand for; with 0 as the greatest, all are
+/// alike.
+pub(crate) fn sizes(value: Size, value_max: Size) -> Result<(u64, u64), String> {
+    match value_max.0 {
+        0 => Ok((value.0, value.0)),
+        most if most < value.0 => {
+            Err("value_max is smaller than value; give the least size as value".into())
+        }
+        most => Ok((value.0, most)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_has_its_share_of_noise() {
+        for ppm in [0, 100, 7_000, 250_000, 1_000_000] {
+            let made = patterned(ppm);
+            let letters = PATTERN.iter().cycle();
+            let others = made.iter().zip(letters).filter(|(a, b)| a != b).count();
+            let noise = made.len() * ppm as usize / 1_000_000;
+            // A byte of noise is a letter of the pattern now and then.
+            assert!((noise * 98 / 100..=noise).contains(&others), "{others} of {noise}");
+        }
+        let again = pool(Content::Pattern, Ratio(7_000));
+        assert_eq!(again.as_ptr(), pool(Content::Pattern, Ratio(7_000)).as_ptr());
+        assert_eq!(pool(Content::Random, Ratio(7_000)).as_ptr(), POOL.as_ptr());
+    }
+
+    #[test]
+    fn sizes_that_run_backwards_are_refused() {
+        assert_eq!(sizes(Size(5), Size(0)), Ok((5, 5)));
+        assert_eq!(sizes(Size(5), Size(7)), Ok((5, 7)));
+        assert!(sizes(Size(5), Size(4)).unwrap_err().contains("value_max is smaller"));
+    }
+
+    #[test]
+    fn the_noise_is_always_the_same() {
+        assert_eq!(noise(4), noise(9)[..4]);
+        assert_eq!(noise(9).len(), 9);
+        assert_eq!(noise(4), [0xaf, 0xcd, 0x1d, 0x7b]);
+    }
+}

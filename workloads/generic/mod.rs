@@ -1,0 +1,20 @@
+//! Workloads that need no client library: client programs, built-in clients for common protocols, and a
+//! client that only waits for an election.
+
+// Shared by the workloads below.
+mod reporter;
+mod wire;
+
+use programs::{HistoryEvent, ProgramEvent};
+
+cfg_if! {
+    if #[cfg(all())] {
+        mod await_leader;
+        // A client program may print the date.
+        #[dated]
+        #[events(ProgramEvent, HistoryEvent)]
+        mod program;
+        #[events(ProgramEvent, HistoryEvent)]
+        mod wire_put;
+    }
+}

@@ -1,0 +1,7 @@
+//! Clients of the data grid.
+
+cfg_if! {
+    if #[cfg(all())] {
+        mod data_streamer;
+    }
+}

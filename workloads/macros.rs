@@ -1,0 +1,34 @@
+//! Macros for declaring workloads.
+
+/// Declares the workloads of a directory and defines its `words()`. Each workload is a module with a
+/// description, `ABOUT`, and a constructor, `make`, and is named after that module. Two attributes are accepted:
+///
+/// - `#[events(A, B)]`: the event types that its clients record on any kind of node. Triggers may wait for them.
+/// - `#[dated]`: what its clients record may contain the wall-clock time.
+///
+/// The macro imitates `cfg_if!` because that is the only macro in which `cargo fmt` looks for modules.
+macro_rules! cfg_if {
+    (if #[cfg(all())] { $($(#[$($attribute:tt)+])* mod $name:ident;)* }) => {
+        $(mod $name;)*
+
+        pub(crate) fn words() -> Vec<seed::registry::Word<std::sync::Arc<dyn seed::workload::Workload>>> {
+            vec![$({
+                let word = seed::registry::workload(stringify!($name), $name::ABOUT, $name::make);
+                $(let word = with_attribute!(word, $($attribute)+);)*
+                word
+            }),*]
+        }
+    };
+}
+
+/// Applies one attribute of a `mod` line to the workload's registry entry.
+macro_rules! with_attribute {
+    ($word:ident, dated) => {
+        $word.dated()
+    };
+    ($word:ident, events($($event:ty),+)) => {{
+        let mut word = $word;
+        word.events = &[$(<$event>::WORDS),+];
+        word
+    }};
+}

@@ -1,0 +1,14 @@
+//! Clients and operators of the key-value store.
+
+// Shared by the workloads below.
+mod admin;
+mod kv;
+
+cfg_if! {
+    if #[cfg(all())] {
+        mod kv_mixed;
+        mod kv_write;
+        mod operate;
+        mod reconfigure;
+    }
+}
