@@ -1,11 +1,10 @@
 //! Faults on cores and clocks, on toy nodes that know nothing of them. What a fault does is seen by the node
 //! alone.
 
-mod bench;
-
-use bench::{CLASS, Told, effects, fault, ms, outcome, registry, telling, told};
 use host::{Addr, Host, Style};
 use seed::outcome::Outcome;
+
+use crate::bench::{CLASS, Told, effects, fault, ms, outcome, registry, telling, told};
 
 /// What a toy saw when it woke: the host, by how much later than due (virtual time, from a host that no
 /// fault touches), what its clock showed, the wall clock less the monotonic one.

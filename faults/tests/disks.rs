@@ -1,18 +1,17 @@
 //! Each fault of disks on a toy node that knows nothing of it. The node keeps a log of equal records and
 //! tells what it finds at each boot and what every operation said; a second node does the same undisturbed.
 
-mod bench;
-
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bench::{CLASS, Toy, WAITED, effects, faults, replayed, telling};
 use host::{Host, OpenMode};
 use proptest::prelude::*;
 use seed::outcome::Outcome;
 use seed::registry::Registry;
 use seed::run::{Options, run};
+
+use crate::bench::{self, CLASS, Toy, WAITED, effects, faults, replayed, telling};
 
 const RECORD: usize = 700;
 

@@ -2,14 +2,13 @@
 //! rotten. What it ends over is its own affair where no fault gave it that error lately, where it never read
 //! those bytes, and where it panics.
 
-mod bench;
-
 use std::io::{Error, Result};
 
-use bench::{CLASS, Toy, WATCHED, fault, ms, registry};
 use host::{Host, OpenMode};
 use seed::outcome::{Class, Verdict};
 use seed::run::{Options, run};
+
+use crate::bench::{CLASS, Toy, WATCHED, fault, ms, registry};
 
 /// What n1 reads in its first boot, how long after the first read that was not well it ends, and how.
 #[derive(Clone, Copy)]

@@ -1,18 +1,17 @@
 //! Faults on processes, tasks and clients, on toy nodes and a toy load that know nothing of them; triggers on
 //! what disks do; and plans of all of them that are replayed.
 
-mod bench;
-
 use std::collections::BTreeSet;
 
-use bench::{
-    CLASS, Told, URGED, Urged, WATCHED, bears, effects, fault, faults, ms, outcome, registry,
-    replayed, telling, told,
-};
 use host::{Host, OpenMode};
 use proptest::prelude::*;
 use seed::outcome::Outcome;
 use seed::workload::Urges;
+
+use crate::bench::{
+    CLASS, Told, URGED, Urged, WATCHED, bears, effects, fault, faults, ms, outcome, registry,
+    replayed, telling, told,
+};
 
 // Processes and power.
 

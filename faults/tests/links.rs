@@ -2,17 +2,15 @@
 //! and when, how often, in which order, and whole or not. Each kind has effects, spares others, and is over
 //! when it ends, also where two of a kind overlap; a kept plan of all kinds replays to the same digest.
 
-mod bench;
-mod chatter;
-
 use std::collections::{BTreeMap, BTreeSet};
 
-use bench::{WAITED, faults, passes, replayed};
-use chatter::{ASKING, DATAGRAM, FAIR, Heard, SHORT, STREAM};
-use chatter::{copies, effects, fault, heard, longest_gap, registry, sent_in, span};
 use host::Style;
 use proptest::prelude::*;
 use seed::run::Options;
+
+use crate::bench::{self, WAITED, faults, passes, replayed};
+use crate::chatter::{ASKING, DATAGRAM, FAIR, Heard, SHORT, STREAM};
+use crate::chatter::{copies, effects, fault, heard, longest_gap, registry, sent_in, span};
 
 /// Nothing of what a fault does is seen without it.
 #[test]

@@ -1,18 +1,19 @@
 //! Memory limits and collectors under toy nodes that state what they hold: a world that stops and what it
 //! does to heartbeats and work, refusals, processes that are ended, and all of it beside faults.
 
-mod bench;
-
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use bench::{Told, Toy, WATCHED, fault, faults, ms, passes, registry, replayed, telling, told};
 use host::{Host, Mono, Work};
 use proptest::prelude::*;
 use seed::history::Trace;
 use seed::outcome::{Line, Outcome};
 use seed::registry::Registry;
 use seed::run::{Options, run};
+
+use crate::bench::{
+    Told, Toy, WATCHED, fault, faults, ms, passes, registry, replayed, telling, told,
+};
 
 const MB: u64 = 1_000_000;
 

@@ -2,11 +2,8 @@
 //! written down with its time, and the whole trace of its replay tells after which moment that was. Waiting
 //! for that moment is the same run; waiting for the next one is another.
 
-mod bench;
-
 use std::sync::Arc;
 
-use bench::{CLASS, Toy, WAITED, ms, passes, registry};
 use host::{Host, OpenMode};
 use kernel::shrink::waited;
 use seed::Time;
@@ -16,6 +13,8 @@ use seed::plan::{Plan, When};
 use seed::registry::Registry;
 use seed::run::{Options, run};
 use seed::scenario::Scenario;
+
+use crate::bench::{CLASS, Toy, WAITED, ms, passes, registry};
 
 /// When the load begins, in nanoseconds.
 const BOOT: Time = 1_000_000_000;

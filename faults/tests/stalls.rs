@@ -1,10 +1,9 @@
 //! Devices that stall and networks that part, on toy nodes: n1 asks n2 again and again and syncs a file.
 //! What a fault does is seen by the node alone.
 
-mod bench;
-
-use bench::{Asked, effects, fault, outcome, talker, telling, told};
 use seed::outcome::Outcome;
+
+use crate::bench::{Asked, effects, fault, outcome, talker, telling, told};
 
 /// What n1 saw, in milliseconds.
 fn talks(faults: &str) -> (Outcome, Vec<Asked>) {

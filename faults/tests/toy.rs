@@ -1,16 +1,15 @@
 //! Each fault on a toy node that knows nothing of it: three hosts that write, sync, read their clocks and
 //! talk to each other, and one that answers an orderly stop. What a fault does is seen by the node alone.
 
-mod bench;
-
-use bench::{
-    CLASS, Told, WAITED, bears, effects, fault, faults, ms, registry, replayed, talker, telling,
-    told,
-};
 use host::{Host, OpenMode};
 use proptest::prelude::*;
 use seed::outcome::Outcome;
 use seed::registry::Registry;
+
+use crate::bench::{
+    CLASS, Told, WAITED, bears, effects, fault, faults, ms, registry, replayed, talker, telling,
+    told,
+};
 
 fn outcome(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
     WAITED.outcome(registry, faults, seed)

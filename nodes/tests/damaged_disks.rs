@@ -1,18 +1,13 @@
 //! What a node does about its disk when it boots: a torn tail is cut and told, damage of what was once
 //! durable is refused by name and place, an empty folder is filled again by the others, and one that
 //! was made by another kind of node is left as it is.
-#![cfg(not(madsim))]
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
-
-mod cluster;
-mod process;
 
 use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
 
-use cluster::{Cluster, real};
-use process::until;
+use crate::cluster::{Cluster, real};
+use crate::process::until;
 
 /// The segments of a node's log, oldest first.
 fn segments(cluster: &Cluster, id: u64) -> Vec<PathBuf> {

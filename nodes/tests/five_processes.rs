@@ -3,18 +3,14 @@
 //! stopped, and the others go on.
 //!
 //! `cargo real-test`.
-#![cfg(not(madsim))]
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
-
-mod cluster;
-mod process;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cluster::{Cluster, real, value};
-use process::{PATIENCE, until};
 use store::client::{Client, Outcome};
+
+use crate::cluster::{Cluster, real, value};
+use crate::process::{PATIENCE, until};
 
 /// Puts under keys of its own, each until it is acknowledged, until told to stop; how many.
 async fn load(mut client: Client, over: Arc<AtomicBool>) -> (u64, u64) {
@@ -43,7 +39,7 @@ fn members(cluster: &Cluster, words: &[&str]) -> String {
 #[test]
 fn members_come_and_go_under_load() {
     let settings = "voters = 3\nsnapshot_every = 100\nkeep_entries = 20\nwal_segment = \"64KiB\"\n";
-    let mut cluster = Cluster::start_of(5, "members", 44, settings);
+    let mut cluster = Cluster::start_of(5, "members", 50, settings);
     assert_eq!(members(&cluster, &["show"]), "voters      n1 n2 n3\n");
     let over = Arc::new(AtomicBool::new(false));
     let clients: Vec<_> =

@@ -1,10 +1,6 @@
 //! Folders that released versions wrote (`formats/`), opened by today's program: a client finds
 //! what a client of theirs found, after a first start and after a second one. A folder of a format
 //! that is still to come is refused by name, and left as it is.
-#![cfg(not(madsim))]
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
-
-mod process;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,9 +12,10 @@ use broker::Place;
 use broker::client::{Cluster, Consumer, Patience};
 use host::real::Machine;
 use host::{Addr, Member, Members};
-use process::{Folder, PATIENCE, Process, address, program, until};
 use rustix::process::Signal;
 use tokio_real::runtime::Runtime;
+
+use crate::process::{Folder, PATIENCE, Process, address, alone, program, until};
 
 /// The folders of a kind of node, one for each format, each with what was read there.
 fn released(kind: &str) -> Vec<(PathBuf, String)> {
@@ -105,6 +102,7 @@ impl Node {
 
 #[test]
 fn released_stores_open_whole() {
+    let _alone = alone();
     for (number, (folder, said)) in (1..).zip(released("store")) {
         let mut node = Node::copy("store", &folder, &format!("format-{number}"));
         node.start();
@@ -171,6 +169,7 @@ fn again(node: &Node) -> (String, Option<i64>) {
 
 #[test]
 fn released_brokers_open_whole() {
+    let _alone = alone();
     for (number, (folder, said)) in (1..).zip(released("broker")) {
         let mut node = Node::copy("broker", &folder, &format!("format-{number}"));
         let before = files(&folder);
@@ -196,6 +195,7 @@ fn released_brokers_open_whole() {
 /// What the first format could not say: see the end of `formats/write`.
 #[test]
 fn a_log_that_begins_later_and_a_group_are_there_again() {
+    let _alone = alone();
     let (folder, _) = released("broker").swap_remove(1);
     // Beside another test's broker.
     let addrs = [7001, 8001].map(|port| address(60, port));
@@ -211,6 +211,7 @@ fn a_log_that_begins_later_and_a_group_are_there_again() {
 
 #[test]
 fn a_format_that_is_to_come_is_refused_by_name() {
+    let _alone = alone();
     for kind in ["store", "broker"] {
         let (folder, _) = released(kind).pop().expect("a format");
         let node = Node::copy(kind, &folder, "later");

@@ -7,10 +7,6 @@
 //! has come back, and it stops when it is asked to. `--nocapture` prints answer, time and memory of each.
 //!
 //! Left out: processor time, and what a crowd of clients that keep to the protocol may cost.
-#![cfg(not(madsim))]
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
-
-mod process;
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -19,8 +15,9 @@ use std::time::{Duration, Instant};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use process::{Folder, PATIENCE, Process, address, memory, program, until};
 use rustix::process::Signal;
+
+use crate::process::{Folder, PATIENCE, Process, address, alone, memory, program, until};
 
 /// How long an answer may take.
 const PROMPT: Duration = Duration::from_secs(5);
@@ -389,6 +386,7 @@ fn slow(broker: &Broker) -> Vec<std::thread::JoinHandle<(&'static str, Answer, D
 
 #[test]
 fn harm_is_refused_and_costs_little() {
+    let _alone = alone();
     let broker = Broker::start();
     serves(&broker);
     let calm = broker.memory("VmRSS");

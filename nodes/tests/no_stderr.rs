@@ -1,16 +1,13 @@
 //! What the program does when nobody can be told: stderr on a full disk, or a pipe that nobody reads.
 //! Lines are lost; exit codes and the node's work are as if they had been read. A result is another matter.
-#![cfg(all(not(madsim), target_os = "linux"))]
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
-
-mod process;
 
 use std::fs::File;
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 
-use process::{Folder, Process, program, until};
 use rustix::process::Signal;
+
+use crate::process::{Folder, Process, alone, program, until};
 
 /// A device on which nothing can be written for want of room.
 fn full() -> Stdio {
@@ -66,12 +63,14 @@ fn hangup() -> Signal {
 
 #[test]
 fn a_node_outlives_its_log() {
+    let _alone = alone();
     node("full", full(), Signal::TERM);
     node("broken", broken(), hangup());
 }
 
 #[test]
 fn usage_is_wrong_whether_or_not_it_can_be_said() {
+    let _alone = alone();
     for stderr in [full(), broken()] {
         assert_eq!(code(quiet(&["sttus"]).stderr(stderr)), Some(64));
     }

@@ -8,11 +8,6 @@
 //! [`bound_kb`] has beside the frames; its descriptors come back to where they were.
 //!
 //! Left out: what the client's writes take longer meanwhile, which is printed, and processor time.
-#![cfg(not(madsim))]
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
-
-mod cluster;
-mod process;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -20,11 +15,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, value};
 use host::Addr;
-use process::{PATIENCE, memory, until};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use store::client::{Client, Outcome};
+
+use crate::cluster::{Cluster, value};
+use crate::process::{PATIENCE, memory, until};
 
 /// Unfinished frames of strangers: one of the greatest length (64 MiB) for each of the two ports.
 const FRAMES_KB: u64 = 2 * (64 << 10);

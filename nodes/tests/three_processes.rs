@@ -3,11 +3,6 @@
 //! they acknowledged, survive what a power loss leaves of a log, refuse damage, and shrug off garbage.
 //!
 //! `cargo real-test`; `WAVETANK_KILLS=20 cargo real-test -- --nocapture` for the long show.
-#![cfg(not(madsim))]
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
-
-mod cluster;
-mod process;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,9 +10,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cluster::{Cluster, real, value};
-use process::{PATIENCE, until};
 use store::client::{Client, Listing, Outcome};
+
+use crate::cluster::{Cluster, real, value};
+use crate::process::{PATIENCE, until};
 
 /// The numbers behind a word in a node's log, in order.
 fn numbers(log: &str, before: &str) -> Vec<u64> {

@@ -63,19 +63,45 @@ fn layers_import_downwards_only() {
     report(broken);
 }
 
-#[test]
-fn one_word_is_one_file_and_one_registry_line() {
+/// The Rust files under `top` that their parent module does not declare. `crate_root` is a file name in `top`.
+fn undeclared_modules(top: &str, crate_root: &str) -> Vec<String> {
+    let top = root().join(top);
+    let crate_root = top.join(crate_root);
+    let tests = top.join("tests");
     let mut broken = Vec::new();
-    for folder in ["faults", "workloads", "sim/checks"] {
-        let list = fs::read_to_string(root().join(folder).join("lib.rs")).unwrap();
-        for path in files("rs").into_iter().filter(|p| p.parent() == Some(&root().join(folder))) {
-            let stem = path.file_stem().unwrap().to_string_lossy().into_owned();
-            if stem != "lib" && !list.contains(&format!("mod {stem};")) {
-                broken.push(format!("{}: not in the list of {folder}/lib.rs", name(&path)));
-            }
+    for path in files("rs") {
+        if !path.starts_with(&top) || path.starts_with(&tests) || path == crate_root {
+            continue;
+        }
+        let module = if path.ends_with("mod.rs") { path.parent().unwrap() } else { &path };
+        let directory = module.parent().unwrap();
+        let parent = if directory == top {
+            crate_root.clone()
+        } else if directory.join("mod.rs").exists() {
+            directory.join("mod.rs")
+        } else {
+            directory.with_extension("rs")
+        };
+        let line = format!("mod {};", module.file_stem().unwrap().display());
+        if !fs::read_to_string(&parent).is_ok_and(|text| text.contains(&line)) {
+            broken.push(format!("{}: add `{line}` to {}", name(&path), name(&parent)));
         }
     }
-    report(broken);
+    broken
+}
+
+#[test]
+fn one_word_is_one_file_and_one_registry_line() {
+    let crates = ["faults", "workloads", "sim/checks"];
+    report(crates.iter().flat_map(|top| undeclared_modules(top, "lib.rs")).collect());
+}
+
+/// These crates have one test binary and `autotests = false`, so Cargo would silently skip an undeclared file.
+#[test]
+fn every_test_file_is_compiled() {
+    let tests =
+        ["faults/tests", "nodes/tests", "nodes/store/tests", "sim/host/tests", "sim/judge/tests"];
+    report(tests.iter().flat_map(|top| undeclared_modules(top, "main.rs")).collect());
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! What tests of faults on toy nodes share: two loads, one of which tells to what its clients are urged, a
 //! vocabulary with one node, small scenarios, runs that must pass, and nodes that do a little of everything.
 
-#![allow(dead_code, reason = "each test uses what it needs")]
-
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

@@ -1,9 +1,6 @@
 //! One real node on loopback: every command does what it says, a forgotten session is replaced, clients
 //! that break the rules cost their connection and nothing else, and a command of a later version ends the
 //! node. What needs several nodes is in `real_three.rs` and in the simulator.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
-
-mod nodes;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -13,9 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::Members;
 use host::real::Machine;
-use nodes::{Node, WITHIN, boot, config, folder, members};
 use raft_driver::{StateMachine, Stateless};
 use store::client::{Client, Found, Item, Listing, Outcome};
+
+use crate::nodes::{Node, WITHIN, boot, config, folder, members};
 
 /// A node that is alone, a machine for its clients, and where both are.
 struct Bench {

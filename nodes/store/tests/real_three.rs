@@ -2,16 +2,14 @@
 //! the restart of one from its disk, and agree in the end. The same node code as in simulation, on
 //! the backend that touches sockets and files; what cannot be reproduced here is what the simulator is
 //! for.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
-
-mod nodes;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use host::real::Machine;
-use nodes::{Node, WITHIN, boot, config, folder, members};
 use store::client::{Client, Found, Outcome};
+
+use crate::nodes::{Node, WITHIN, boot, config, folder, members};
 
 async fn put(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
     for _ in 0..10 {

@@ -1,8 +1,6 @@
 //! A store of three processes on loopback, or as many as a test asks for: how they are started, asked and
 //! stopped, and what their logs say of elections. One cluster runs at a time.
 
-#![allow(dead_code, reason = "each test uses a part of it")]
-
 use std::fs::File;
 use std::net::TcpStream;
 use std::ops::Range;
@@ -13,21 +11,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::real::Machine;
-use host::{Addr, Member, Members, Mutex};
+use host::{Addr, Member, Members};
 use rustix::process::Signal;
 use store::client::{Client, Found, Outcome, Status};
 use tokio_real::runtime::Runtime;
 
-use crate::process::{Folder, PATIENCE, Process, address, program, until};
+use crate::process::{Folder, PATIENCE, Process, address, alone, program, until};
 
 /// For a machine of two cores on which other things run.
 const CALM: &str = "heartbeat = \"100ms\"\nelection_timeout = \"500ms..1s\"\n";
-
-/// One cluster at a time: they would take each other's cores and disk.
-fn alone() -> MutexGuard<'static, ()> {
-    static ONE: Mutex<()> = Mutex::new(());
-    ONE.lock()
-}
 
 /// The program with these arguments, run to its end.
 pub fn real(arguments: &[&str]) -> Output {

@@ -3,17 +3,24 @@
 //!
 //! Left out: what they are asked, which each test knows for itself.
 
-#![allow(dead_code, reason = "each test uses a part of it")]
-
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
+use host::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// How long anything may take before the test gives up; far more than it takes.
 pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Excludes other tests until the guard is dropped. Tests that start processes would compete for CPUs and the
+/// disk, and some share addresses. A `Cluster` holds the guard itself.
+pub fn alone() -> MutexGuard<'static, ()> {
+    static ONE: Mutex<()> = Mutex::new(());
+    ONE.lock()
+}
 
 /// Looks again until there is something, and gives up loudly.
 pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {

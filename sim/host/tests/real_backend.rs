@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 use host::real::{Bounds, Builder, Machine};
 use host::{Addr, Chunks, Class, Host, OpenMode, Style};
 
+use crate::bench;
+
 /// A folder that goes away with its test.
 struct Folder(PathBuf);
 
@@ -365,10 +367,11 @@ fn a_refused_append_leaves_nothing() {
         assert_eq!(on(&machine.host(), outgrow(disk, path)), Some(()));
         return;
     }
+    let _no_cases = bench::pause_cases();
     let child = std::process::Command::new("sh")
         .args(["-c", "trap '' XFSZ; ulimit -f 100; exec \"$0\" --exact \"$1\""])
         .arg(std::env::current_exe().unwrap())
-        .arg("a_refused_append_leaves_nothing")
+        .arg("real_backend::a_refused_append_leaves_nothing")
         .env(CHILD, "1")
         .output()
         .expect("a shell");

@@ -5,8 +5,6 @@
 //! What has no row here is a promise that no test can see from one process (durability) or whose
 //! breach is a hang of the whole case, which the harness reports anyway.
 
-mod bench;
-
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +12,6 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use bench::Reboots;
 use host::backend::{
     Backend, BoxFuture, Close, ConnId, Done, FileId, ListenerId, MemoryOp, Op, OpenMode, Style,
     TaskId, ThreadId, Ticket, TrySendError,
@@ -87,6 +84,8 @@ wrongs! {
 }
 
 use Wrong::*;
+
+use crate::bench::{self, Reboots};
 
 /// What a ticket was for, where the wrongness lies in the answer.
 enum Asked {

@@ -4,11 +4,10 @@
 //! of the shortest failing prefix and offending operation must be the same. `JUDGE_HISTORIES=100000` makes
 //! it a hundred thousand.
 
-mod generate;
-
-use generate::{Rng, apply, small};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+
+use crate::generate::{Rng, apply, small};
 
 type States = BTreeMap<String, Value>;
 

@@ -1,12 +1,10 @@
 //! Histories that are hard to judge are decided within the default budget: many clients at once, few keys,
 //! values that repeat, outcomes that nobody knows. With `--nocapture` it prints what each took.
 
-mod generate;
-
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use generate::{Rng, Shape, history};
+use crate::generate::{Rng, Shape, history};
 
 const BASE: Shape = Shape {
     model: "kv",

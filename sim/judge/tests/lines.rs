@@ -1,11 +1,10 @@
 //! A file of histories is untrusted: whatever a line holds, the answer is a history or one sentence, and a
 //! history that was read can be judged.
 
-mod generate;
-
-use generate::{Rng, small};
 use proptest::prelude::*;
 use serde_json::{Value, json};
+
+use crate::generate::{Rng, small};
 
 /// Reads and judges. The error is what was said of the line.
 fn takes(line: &str) -> Result<(), String> {

@@ -1,11 +1,10 @@
 //! What must not change a verdict: other names for values, clients and keys, stretched positions, failed
 //! operations left out, two histories of one key put together as two keys of one history.
 
-mod generate;
-
-use generate::{Rng, Shape, history, small};
 use judge::{Judgement, Ruling};
 use serde_json::{Value, json};
+
+use crate::generate::{Rng, Shape, history, small};
 
 fn judged(line: &Value) -> Judgement {
     let history = judge::parse(&line.to_string()).unwrap_or_else(|e| panic!("{e}: {line}"));

@@ -1,8 +1,6 @@
 //! Real nodes on loopback in this process, each a machine of its own, at ports that were free a moment
 //! ago. Left out: their clients, which each test has of its own.
 
-#![allow(dead_code, reason = "each test uses a part of it")]
-
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

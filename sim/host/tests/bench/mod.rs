@@ -9,7 +9,7 @@ mod way;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard, mpsc};
 use std::time::Duration;
 
 use host::backend::Backend;
@@ -30,6 +30,15 @@ pub enum Reboots {
 }
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
+
+/// Each running case holds a read lock.
+static RUNNING: RwLock<()> = RwLock::new(());
+
+/// Waits for the running cases and holds back new ones, so that a test can spawn a process. Until it execs, the
+/// child has copies of all descriptors, which would keep a case's file locks and sockets open after their close.
+pub fn pause_cases() -> RwLockWriteGuard<'static, ()> {
+    RUNNING.write().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Two machines and where they are.
 pub struct RealBench {
@@ -132,6 +141,7 @@ impl Bench for Shared {
 
 /// Runs one case on a task of `n1`.
 pub fn run(case: &Case, dress: Dress, reboots: Reboots) -> Outcome {
+    let _running = RUNNING.read().unwrap_or_else(PoisonError::into_inner);
     let bench = RealBench::start(dress, reboots);
     let (tx, rx) = mpsc::channel();
     let outcome = case.run(Arc::new(Shared(bench.clone())));

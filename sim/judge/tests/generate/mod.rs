@@ -2,8 +2,6 @@
 //! call and its return on a simple store, and then some answers are changed. Values come from tiny sets so
 //! that they repeat, unless they shall be distinct.
 
-#![allow(dead_code)]
-
 use serde_json::{Value, json};
 
 /// splitmix64.

@@ -5,7 +5,7 @@
 use judge::recorded::{Dialect, Line, Options, Recording, Sniffer, line, picture, value};
 use proptest::prelude::*;
 
-use crate::{judged, log, read};
+use super::shorthand::{judged, log, read};
 
 const STALE: [(u8, &str, &str, &str); 6] = [
     (0, "invoke", "write", "1"),

@@ -3,7 +3,7 @@
 
 use judge::recorded::{Consistency, Report};
 
-use super::{at, judged};
+use super::shorthand::{at, judged};
 
 /// Judges sequential operations, written as `f input -> output; ..`. A leading `!` marks one as final, and
 /// `?` or `-` ends it with `info` or `fail`. The nth operation has the index n, from 0.

@@ -5,7 +5,7 @@ use judge::recorded::{Dialect, Entry, Kind, Recording, Sniffer};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::{at, judged, log, read};
+use super::shorthand::{at, judged, log, read};
 
 fn entry(line: &str) -> Entry {
     Entry::parse(line).expect(line).expect("not the nemesis")

@@ -2,7 +2,7 @@
 
 use judge::recorded::{Consistency, Line, line};
 
-use super::{at, judged, log, read, said};
+use super::shorthand::{at, judged, log, read, said};
 
 #[test]
 fn a_history_in_which_nothing_succeeded_is_unknown() {

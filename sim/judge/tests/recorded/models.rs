@@ -4,7 +4,7 @@
 
 use judge::recorded::{Consistency, Model, Options, value};
 
-use crate::{at, log, read, said};
+use super::shorthand::{at, judged, log, read, said};
 
 fn all(options: &Options, cases: &[(&str, &str)]) {
     for (short, expected) in cases {
@@ -95,7 +95,7 @@ fn of_maelstroms_counters_only_final_reads_count() {
     };
     for (found, verdict) in [(2, "valid"), (1, "violated")] {
         let text = op("add", 2, false) + &op("read", 0, false) + &op("read", found, true);
-        assert_eq!(crate::judged(&text, &Options::default()).verdict, verdict);
+        assert_eq!(judged(&text, &Options::default()).verdict, verdict);
     }
 }
 
@@ -157,7 +157,7 @@ fn a_dequeue_without_an_answer_explains_one_value_that_is_gone() {
 
 #[test]
 fn a_write_whose_value_is_misspelt_is_refused() {
-    let why = crate::read("{:process 0, :type :invoke, :f :write, :val 1}\n").err();
+    let why = read("{:process 0, :type :invoke, :f :write, :val 1}\n").err();
     assert_eq!(
         why.as_deref(),
         Some("a `write` without `:value`; its invocation needs one that is not nil")

@@ -4,8 +4,8 @@
 
 use judge::recorded::{Consistency, Model};
 
-use crate::random::{Ask, Dice, Object, State, explained, history, last, listed};
-use crate::{at, judged, read};
+use super::random::{Ask, Dice, Object, State, explained, history, last, listed};
+use super::shorthand::{at, judged, read};
 
 fn either(dice: &mut Dice, looks: &'static str, changes: &'static str, value: u64) -> Ask {
     match dice.below(2) {

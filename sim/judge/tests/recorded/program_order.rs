@@ -4,7 +4,7 @@
 use judge::Datum;
 use judge::recorded::{Consistency, Dialect, Entry, Kind, Recording, Report};
 
-use super::at;
+use super::shorthand::at;
 
 /// A seeded generator (splitmix64).
 struct Rng(u64);

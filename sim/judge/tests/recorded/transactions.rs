@@ -4,8 +4,8 @@
 
 use judge::recorded::{Consistency, Options};
 
-use crate::random::{Ask, Dice, Object, State, explained, history, last, listed};
-use crate::{at, judged, log, said};
+use super::random::{Ask, Dice, Object, State, explained, history, last, listed};
+use super::shorthand::{at, judged, log, said};
 
 /// Transactions one after another, each as it is answered.
 fn serial(txns: &str) -> String {

@@ -1,21 +1,9 @@
-//! Histories as other programs record them: each dialect is read, each model has good and bad histories, and
-//! verdicts on small random ones are those of trying every order. Histories are written here, in a short
-//! form that is spelled out as a log or as EDN.
-
-mod dialects;
-mod durable;
-mod entries;
-mod evidence;
-mod models;
-mod orders;
-mod program_order;
-mod random;
-mod transactions;
+//! Writes, parses and judges histories in a short notation.
 
 use judge::recorded::{Consistency, Options, Recording, Report, Sniffer};
 
 /// What a text holds.
-fn read(text: &str) -> Result<Recording, String> {
+pub fn read(text: &str) -> Result<Recording, String> {
     let mut sniffer = Sniffer::default();
     let dialect = text.lines().find_map(|line| sniffer.line(line)).ok_or("no dialect")?;
     let mut recording = Recording::new(dialect);
@@ -25,7 +13,7 @@ fn read(text: &str) -> Result<Recording, String> {
 
 /// The log of `process type f value; ..`. The type `do` is an invocation and its `ok`, with the answer
 /// behind `->` if that differs.
-fn log(short: &str) -> String {
+pub fn log(short: &str) -> String {
     let event = |event: &str| {
         let mut words = event.trim().splitn(4, ' ');
         let [process, kind, f, value] = [(); 4].map(|()| words.next().unwrap_or("nil"));
@@ -41,18 +29,18 @@ fn log(short: &str) -> String {
     short.split(';').map(event).collect()
 }
 
-fn at(level: Option<Consistency>) -> Options {
+pub fn at(level: Option<Consistency>) -> Options {
     let mut options = Options::default();
     options.consistency = level;
     options
 }
 
-fn judged(text: &str, options: &Options) -> Report {
+pub fn judged(text: &str, options: &Options) -> Report {
     read(text).and_then(|read| read.judge(options)).unwrap_or_else(|why| panic!("{why}\n{text}"))
 }
 
 /// The model and the verdict of a short history, and its anomalies.
-fn said(short: &str, options: &Options) -> String {
+pub fn said(short: &str, options: &Options) -> String {
     let report = judged(&log(short), options);
     let anomalies = report.violation.map(|violation| violation.anomalies).unwrap_or_default();
     [vec![report.model.word(), report.verdict], anomalies].concat().join(" ")

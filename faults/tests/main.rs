@@ -1,0 +1,15 @@
+//! The effect of each fault on small test nodes.
+
+// Shared by the tests below.
+mod bench;
+mod chatter;
+
+mod clocks;
+mod disks;
+mod excuses;
+mod hosts;
+mod links;
+mod memory;
+mod moments;
+mod stalls;
+mod toy;

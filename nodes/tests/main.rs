@@ -1,0 +1,17 @@
+//! Tests of real `wavetank-node` processes. `cargo real-test` runs them, one at a time: see `process::alone`.
+
+#![cfg(not(madsim))]
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
+
+// Shared by the tests below.
+mod cluster;
+mod process;
+
+mod damaged_disks;
+mod five_processes;
+mod formats;
+mod hostile;
+#[cfg(target_os = "linux")]
+mod no_stderr;
+mod strangers;
+mod three_processes;

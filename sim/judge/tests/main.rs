@@ -1,0 +1,11 @@
+//! Tests of the history checker's public API.
+
+// Shared by the tests below.
+mod generate;
+
+mod brute;
+mod classic;
+mod hard;
+mod lines;
+mod metamorphic;
+mod recorded;
