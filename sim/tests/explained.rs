@@ -1,5 +1,5 @@
 //! `explain` knows every key that our scenarios use, be it of a node, a load, a fault or a table. That
-//! verdicts and headings are explained the program sees to itself: `sim/cli/src/words.rs`.
+//! verdicts and headings are explained the program sees to itself: `sim/report/src/glossary.rs`.
 //!
 //! Left out: whether a sentence helps. Whoever reads it finds out.
 

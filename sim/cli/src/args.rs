@@ -4,24 +4,26 @@
 //! the plan that is replayed, else to `MADSIM_TEST_SEED`, as in every program on madsim, and else to 0.
 
 mod changes;
+mod findings;
 
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-pub use host::text::quoted;
 use host::unit::{Ratio, Size};
 
 use crate::merge::Merge;
-use crate::origin::Origin;
-use crate::seeds::{Shard, shard};
-use crate::worker::Worker;
+use kernel::origin::Origin;
+use kernel::seeds::{Shard, shard};
+pub use kernel::seeds::{seed, seeds};
+use kernel::sweep::Tolerance;
 
 use crate::plants::Plants;
 use crate::shrink::Shrink;
 
-pub use changes::{Changes, CheckFlags};
+pub use changes::{ChangeArgs, CheckFlags};
+pub use findings::FindingsArgs;
 
 /// Everything that was typed.
 #[derive(Debug, Parser)]
@@ -89,9 +91,6 @@ pub enum Command {
     /// One run for `verify`, in a process of its own.
     #[command(hide = true)]
     Witness(Witness),
-    /// Runs seeds for `sweep`, in a process of its own.
-    #[command(hide = true)]
-    Worker(Worker),
     /// Runs seeds of cells for `study`, in a process of its own.
     #[command(hide = true)]
     Gauge(crate::study::gauge::Args),
@@ -101,21 +100,6 @@ pub enum Command {
     /// One member of such a run.
     #[command(hide = true)]
     RealMember(crate::compare::MemberArgs),
-}
-
-impl Command {
-    /// What the user typed to change the run, for commands that run one scenario.
-    pub fn changes(&mut self) -> Option<&mut Changes> {
-        match self {
-            Command::Run(args) => Some(&mut args.changes),
-            Command::Verify(args) => Some(&mut args.changes),
-            Command::State(args) => Some(&mut args.changes),
-            Command::Cause(args) => Some(&mut args.changes),
-            Command::Shrink(args) => Some(&mut args.changes),
-            Command::Sweep(args) => Some(&mut args.changes),
-            _ => None,
-        }
-    }
 }
 
 /// For whom the output is.
@@ -186,7 +170,7 @@ pub struct Run {
     #[arg(long, value_parser = seed)]
     pub seed: Option<u64>,
     #[command(flatten)]
-    pub changes: Changes,
+    pub changes: ChangeArgs,
     /// The build that recorded this seed as failing, as CI reports give it; warns if it does not fail here.
     #[arg(long, value_name = "VERSION:BUILD:SCENARIO", value_parser = Origin::parse)]
     pub recorded_by: Option<Origin>,
@@ -234,7 +218,7 @@ pub struct Verify {
     #[arg(long, value_name = "A..B", value_parser = seeds, conflicts_with = "seed")]
     pub seeds: Option<Range<u64>>,
     #[command(flatten)]
-    pub changes: Changes,
+    pub changes: ChangeArgs,
     /// For people or machines.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
@@ -270,12 +254,12 @@ pub struct Sweep {
     #[command(flatten)]
     pub runner: Runner,
     #[command(flatten)]
-    pub changes: Changes,
+    pub changes: ChangeArgs,
     /// For people or machines.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
     #[command(flatten)]
-    pub findings: crate::findings::Args,
+    pub findings: FindingsArgs,
     /// Whether `storm` runs this sweep. It ends with the report of its first failing seed, and its JSON has a
     /// line for each seed and no summary.
     #[arg(skip)]
@@ -301,7 +285,7 @@ pub struct Runner {
     #[arg(long, value_name = "SIZE", value_parser = size, default_value = "4GiB")]
     pub memory: Size,
     #[command(flatten)]
-    pub tolerance: Tolerance,
+    pub tolerance: ToleranceArgs,
     /// Wall time after which a seed without a result is ended [default: 60s; with programs, 1h].
     #[arg(long, hide = true, value_parser = host::unit::parse_duration)]
     pub patience: Option<Duration>,
@@ -312,7 +296,7 @@ pub struct Runner {
 
 /// How many seeds may end without a verdict.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct Tolerance {
+pub struct ToleranceArgs {
     /// Share of seeds whose verdict may be `unknown` without failing the sweep.
     #[arg(long, value_name = "SHARE", value_parser = share, default_value = "1%")]
     pub unknown_max: Ratio,
@@ -321,9 +305,12 @@ pub struct Tolerance {
     pub vacuous_max: Ratio,
 }
 
-impl Default for Tolerance {
-    fn default() -> Tolerance {
-        Tolerance { unknown_max: Ratio(10_000), vacuous_max: Ratio(100_000) }
+impl From<ToleranceArgs> for Tolerance {
+    fn from(args: ToleranceArgs) -> Tolerance {
+        let mut tolerance = Tolerance::default();
+        tolerance.unknown_max = args.unknown_max;
+        tolerance.vacuous_max = args.vacuous_max;
+        tolerance
     }
 }
 
@@ -349,43 +336,7 @@ pub struct Witness {
     #[arg(long, value_parser = seeds)]
     pub window: Option<Range<u64>>,
     #[command(flatten)]
-    pub changes: Changes,
-}
-
-/// The seed that was asked for, else that of the environment, else 0.
-pub fn seed_or_default(given: Option<u64>) -> Result<u64, String> {
-    match (given, std::env::var("MADSIM_TEST_SEED")) {
-        (Some(seed), _) => Ok(seed),
-        (None, Ok(text)) => seed(&text).map_err(|why| format!("MADSIM_TEST_SEED: {why}")),
-        (None, Err(_)) => Ok(0),
-    }
-}
-
-/// Parses `7` or `0x1f`.
-pub fn seed(text: &str) -> Result<u64, String> {
-    let text = text.trim();
-    let clean: String = text.chars().filter(|c| *c != '_').collect();
-    let parsed = match clean.strip_prefix("0x") {
-        Some(hex) => u64::from_str_radix(hex, 16),
-        None => clean.parse(),
-    };
-    parsed.map_err(|_| format!("`{text}` is not a seed: a whole number from 0 to {}", u64::MAX))
-}
-
-/// Parses `A..B`, half-open.
-pub fn seeds(text: &str) -> Result<Range<u64>, String> {
-    let Some((from, to)) = text.split_once("..") else {
-        return Err(format!("`{text}` is not a range of seeds; write for example 0..200"));
-    };
-    if to.starts_with('=') {
-        return Err("seeds are half-open: A..B runs A up to but not including B".to_string());
-    }
-    let from = seed(from)?;
-    let to = seed(to)?;
-    if from >= to {
-        return Err(format!("{from}..{to} holds no seed; B must be greater than A"));
-    }
-    Ok(from..to)
+    pub changes: ChangeArgs,
 }
 
 /// Parses a size from 64 MiB up: less is not enough to begin with.

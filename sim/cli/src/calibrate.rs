@@ -20,10 +20,12 @@ use kernel::outcome::exit;
 use serde_json::{Value, json};
 
 use crate::args::Format;
-use crate::progress::Progress;
-use crate::session::{Failure, Session, write_whole};
-use crate::table::{row, table};
-use crate::terminal::{err, out};
+use kernel::error::Error;
+use kernel::files::write_atomically;
+use kernel::session::Session;
+use report::progress::Progress;
+use report::table::{row, table};
+use report::terminal::{err, out};
 
 /// A round lasts at least so long.
 const ROUND: Duration = Duration::from_millis(2);
@@ -80,11 +82,11 @@ struct Line {
 }
 
 /// Measures everything there is.
-pub fn calibrate(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn calibrate(session: &Session, args: &Args) -> Result<i32, Error> {
     if cfg!(debug_assertions) {
         let text = "this program is built without optimisation, and would measure that; `calibrate` needs a \
                     release build";
-        return Err(Failure::usage(text));
+        return Err(Error::usage(text));
     }
     if let Some(path) = &args.out {
         name(path)?;
@@ -92,7 +94,7 @@ pub fn calibrate(session: &Session, args: &Args) -> Result<i32, Failure> {
     let place = Place::here(args)?;
     let list = session.registry.calibrations.clone();
     if list.is_empty() {
-        return Err(Failure::usage("no node offers anything to be measured"));
+        return Err(Error::usage("no node offers anything to be measured"));
     }
     let kinds = measure(list, args.rounds)?;
     match args.format {
@@ -100,25 +102,25 @@ pub fn calibrate(session: &Session, args: &Args) -> Result<i32, Failure> {
         Format::Human => out(&as_text(&kinds, &place)),
     }
     if let Some(path) = &args.out {
-        write_whole(path, &as_profile(&kinds, &place, session.registry.program()))?;
+        write_atomically(path, &as_profile(&kinds, &place, session.registry.program()))?;
         err(&format!("written to {}\n", path.display()));
     }
     Ok(exit::OK)
 }
 
 /// The name under which profiles know the file.
-fn name(path: &Path) -> Result<String, Failure> {
+fn name(path: &Path) -> Result<String, Error> {
     let stem = path.file_stem().and_then(|s| s.to_str()).unwrap_or_default();
     if !stem.starts_with(MEASURED) || path.extension().is_none_or(|e| e != "toml") {
         let text = format!("--out: `{}` is not called {MEASURED}*.toml", path.display());
-        return Err(Failure::usage(text));
+        return Err(Error::usage(text));
     }
     Ok(stem.to_string())
 }
 
 /// Runs all rounds in a task of a real host.
-fn measure(list: Vec<Calibration>, rounds: u64) -> Result<Vec<Kind>, Failure> {
-    let gone = |text: String| Failure { code: exit::IO, text: format!("calibrate: {text}") };
+fn measure(list: Vec<Calibration>, rounds: u64) -> Result<Vec<Kind>, Error> {
+    let gone = |text: String| Error::new(exit::IO, format!("calibrate: {text}"));
     let machine = Machine::diskless("calibrate").start().map_err(|e| gone(e.to_string()))?;
     let host = machine.host();
     let (tell, told) = mpsc::channel();
@@ -227,7 +229,7 @@ impl Line {
 }
 
 impl Place {
-    fn here(args: &Args) -> Result<Place, Failure> {
+    fn here(args: &Args) -> Result<Place, Error> {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
         let cpu = read("/proc/cpuinfo");
         let cpu = cpu.lines().find_map(|l| l.strip_prefix("model name")?.split_once(':'));
@@ -238,7 +240,7 @@ impl Place {
             cpu,
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             rustc: channel.unwrap_or_default().trim_matches('"').to_string(),
-            date: args.date.clone().map_or_else(today, Ok).map_err(Failure::usage)?,
+            date: args.date.clone().map_or_else(today, Ok).map_err(Error::usage)?,
             load: load.split(' ').next().unwrap_or("?").to_string(),
             rounds: args.rounds,
         })

@@ -21,14 +21,17 @@ use kernel::scenario::Scenario;
 use kernel::shrink::Failure as Kind;
 use serde_json::json;
 
-use crate::args::{Changes, Format, seed};
-use crate::interrupt::Interrupt;
-use crate::lanes::jobs;
-use crate::progress::Progress;
-use crate::session::{Failure, Session};
-use crate::story;
-use crate::table::{row, table};
-use crate::terminal::{Paint, instant, out};
+use crate::args::ChangeArgs;
+use crate::args::{Format, seed};
+use kernel::error::Error;
+use kernel::parallel::jobs;
+use kernel::session::Session;
+use report::interrupt::Interrupt;
+use report::progress::Progress;
+use report::run::story;
+use report::table::{row, table};
+use report::terminal::{Paint, out};
+use report::text::instant;
 
 /// `cause`.
 #[derive(Debug, clap::Args)]
@@ -51,7 +54,7 @@ pub struct Args {
     #[arg(long, value_name = "TIME", default_value = "120s", value_parser = parse_duration)]
     pub budget: Duration,
     #[command(flatten)]
-    pub changes: Changes,
+    pub changes: ChangeArgs,
     /// For people or machines.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
@@ -112,17 +115,17 @@ const BAR: usize = 40;
 const LINES: usize = 12;
 
 /// Looks for the cause of a failing seed.
-pub fn cause(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn cause(session: &Session, args: &Args) -> Result<i32, Error> {
     let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
     let options = session.options(&scenario, args.seed, &args.changes, Trace::Short)?;
-    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Failure::data)?;
+    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Error::data)?;
     let interrupt = Interrupt::listen()?;
     let Some(found) = find(session, &scenario, &options, &outcome, args, interrupt.stop())? else {
         let text = format!(
             "seed {} of {} violates nothing: there is nothing to explain",
             options.seed, scenario.name
         );
-        return Err(Failure::usage(text));
+        return Err(Error::usage(text));
     };
     let stopped = interrupt.stop().load(Ordering::SeqCst);
     out(&match args.format {
@@ -144,14 +147,14 @@ pub fn find(
     outcome: &Outcome,
     args: &Args,
     stop: &AtomicBool,
-) -> Result<Option<Found>, Failure> {
+) -> Result<Option<Found>, Error> {
     let Some(kind) = Kind::of(outcome, scenario) else { return Ok(None) };
     let Some(violation) = outcome.violations.iter().find(|v| v.check == kind.check) else {
         return Ok(None);
     };
     if options.plan.is_some() || options.branch.is_some() {
         let text = "a cause is sought among the seed's own draws; leave --plan and --branch out";
-        return Err(Failure::usage(text));
+        return Err(Error::usage(text));
     }
     let case = Case {
         scenario: scenario.clone(),
@@ -174,7 +177,7 @@ pub fn find(
             late.store(enough, Ordering::SeqCst);
         });
     progress.clear();
-    let searched = searched.map_err(Failure::data)?;
+    let searched = searched.map_err(Error::data)?;
     let interrupted = stop.load(Ordering::SeqCst);
     let reason = if interrupted { Stopped::Interrupted } else { Stopped::OutOfTime(args.budget) };
     let stopped = (!searched.complete).then_some(reason);

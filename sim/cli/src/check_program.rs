@@ -6,9 +6,9 @@ use kernel::outcome::exit;
 use serde_json::json;
 
 use crate::args::Format;
-use crate::session::Failure;
-use crate::table::table;
-use crate::terminal::out;
+use kernel::error::Error;
+use report::table::table;
+use report::terminal::out;
 
 /// `check-program`.
 #[derive(Debug, clap::Args)]
@@ -22,9 +22,9 @@ pub struct Args {
 }
 
 /// Inspects a program; the exit code is 5 if something has no answer.
-pub fn check_program(args: &Args) -> Result<i32, Failure> {
-    let path = programs::find(&args.program).map_err(Failure::usage)?;
-    let report = programs::inspect(&path).map_err(Failure::data)?;
+pub fn check_program(args: &Args) -> Result<i32, Error> {
+    let path = programs::find(&args.program).map_err(Error::usage)?;
+    let report = programs::inspect(&path).map_err(Error::data)?;
     let code = if report.gaps.is_empty() { exit::OK } else { exit::NOT_SHOWN };
     let shown = path.display().to_string();
     if args.format == Format::Json {

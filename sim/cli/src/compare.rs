@@ -24,15 +24,17 @@ use host::unit::Size;
 use kernel::outcome::exit;
 
 use crate::args::{Format, setting};
-use crate::interrupt::Interrupt;
 use crate::machine::MachineArgs;
 use crate::machine::constants::Constants;
 use crate::machine::load::{Load, has_node, time_within};
 use crate::probe::survey::{Plan, Survey};
 use crate::probe::{Echo, Scratch, free_addresses};
-use crate::session::{Failure, Session, writable, write_whole};
-use crate::terminal::{Paint, err, out};
 use crate::tune::systems::{self, System};
+use kernel::error::Error;
+use kernel::files::{writable, write_atomically};
+use kernel::session::Session;
+use report::interrupt::Interrupt;
+use report::terminal::{Paint, err, out};
 
 pub use member::{MemberArgs, real_member};
 use network::Links;
@@ -103,7 +105,7 @@ struct Comparison<'a> {
 }
 
 /// Runs both ways, and prints them side by side.
-pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn compare(session: &Session, args: &Args) -> Result<i32, Error> {
     has_node(session)?;
     args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
     let timing = (args.system.ours)(args.system.today(&args.now)?);
@@ -112,7 +114,7 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
     let links = Links::choose(args.links)?;
     let dir = args.dir.clone().unwrap_or_else(|| session.state("compare"));
     if args.dir.is_none() {
-        std::fs::create_dir_all(&dir).map_err(|why| Failure::io(&dir, &why))?;
+        std::fs::create_dir_all(&dir).map_err(|why| Error::io(&dir, &why))?;
     }
     let script = Script { steady: args.steady, election: timing.election.max, kills: args.kills };
     let load = args.load;
@@ -123,7 +125,7 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
     // The same clients throughout: enough for the slowest.
     let slowest = Change { syncs: args.slower_syncs, links: args.slower_links }.of(&machine);
     let clients = load.clients(&slowest.hardware);
-    write_whole(
+    write_atomically(
         &scratch.path.join(script::FILE),
         &script.scenario(&load, clients, args.system, timing),
     )?;
@@ -157,7 +159,7 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Failure> {
 
 impl Comparison<'_> {
     /// Adds table after table.
-    fn all(&self, machine: &mut Constants, all: &mut Vec<Both>) -> Result<(), Failure> {
+    fn all(&self, machine: &mut Constants, all: &mut Vec<Both>) -> Result<(), Error> {
         let args = self.args;
         let none = Change::default();
         let mut changes = vec![
@@ -183,8 +185,8 @@ impl Comparison<'_> {
     }
 
     /// Real runs, with the machine measured before each: what it does changes from minute to minute.
-    fn measuring(&self, machine: &mut Constants) -> Result<Vec<Run>, Failure> {
-        let peers = free_addresses(1).map_err(|why| Failure::io(Path::new("loopback"), &why))?;
+    fn measuring(&self, machine: &mut Constants) -> Result<Vec<Run>, Error> {
+        let peers = free_addresses(1).map_err(|why| Error::io(Path::new("loopback"), &why))?;
         let _echo = Echo::at(&peers[0])?;
         let Load { members, value, rate } = self.args.load;
         let plan = Plan {
@@ -206,11 +208,11 @@ impl Comparison<'_> {
         Ok(real)
     }
 
-    fn real_runs(&self, change: Change) -> Result<Vec<Run>, Failure> {
+    fn real_runs(&self, change: Change) -> Result<Vec<Run>, Error> {
         (0..self.args.runs).map(|run| self.real_run(change, run)).collect()
     }
 
-    fn real_run(&self, change: Change, run: u64) -> Result<Run, Failure> {
+    fn real_run(&self, change: Change, run: u64) -> Result<Run, Error> {
         self.goes_on()?;
         let order = RunArgs {
             dir: self.scratch.path.clone(),
@@ -229,7 +231,7 @@ impl Comparison<'_> {
         Ok(figures)
     }
 
-    fn simulated(&self, machine: &Constants) -> Result<Vec<Run>, Failure> {
+    fn simulated(&self, machine: &Constants) -> Result<Vec<Run>, Error> {
         self.put(machine)?;
         let one = |seed| {
             self.goes_on()
@@ -239,13 +241,13 @@ impl Comparison<'_> {
     }
 
     /// Makes this the scenario's machine.
-    fn put(&self, machine: &Constants) -> Result<(), Failure> {
-        write_whole(&self.scratch.path.join("machine.toml"), &machine.text(""))
+    fn put(&self, machine: &Constants) -> Result<(), Error> {
+        write_atomically(&self.scratch.path.join("machine.toml"), &machine.text(""))
     }
 
-    fn goes_on(&self) -> Result<(), Failure> {
+    fn goes_on(&self) -> Result<(), Error> {
         match self.stop.load(Ordering::SeqCst) {
-            true => Err(Failure { code: exit::INTERRUPTED, text: "interrupted".to_string() }),
+            true => Err(Error::new(exit::INTERRUPTED, "interrupted".to_string())),
             false => Ok(()),
         }
     }

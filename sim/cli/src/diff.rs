@@ -22,10 +22,15 @@ use kernel::scenario::Scenario;
 use kernel::verify::{Parting, Print, compare, part};
 use serde_json::{Value, json};
 
-use crate::args::{Changes, Format, quoted, seed};
-use crate::session::{Failure, Session, write_whole};
-use crate::table::{row, table};
-use crate::terminal::{grouped, instant, out};
+use crate::args::ChangeArgs;
+use crate::args::{Format, seed};
+use host::text::quoted;
+use kernel::error::Error;
+use kernel::files::write_atomically;
+use kernel::session::Session;
+use report::table::{row, table};
+use report::terminal::out;
+use report::text::{grouped, instant};
 
 /// `diff`.
 #[derive(Debug, clap::Args)]
@@ -47,7 +52,7 @@ pub struct Args {
 struct Typed {
     what: String,
     #[command(flatten)]
-    changes: Changes,
+    changes: ChangeArgs,
     #[arg(long, value_enum, default_value = "human")]
     format: Format,
 }
@@ -59,7 +64,7 @@ enum Side {
 }
 
 /// Compares two runs and prints where they part.
-pub fn diff(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn diff(session: &Session, args: &Args) -> Result<i32, Error> {
     let [a, b] = split(&args.words)?;
     let format = if [&a, &b].iter().any(|t| t.format == Format::Json) {
         Format::Json
@@ -95,7 +100,7 @@ pub fn diff(session: &Session, args: &Args) -> Result<i32, Failure> {
 }
 
 /// The words of A and those of B: options belong to what they follow.
-fn split(words: &[String]) -> Result<[Typed; 2], Failure> {
+fn split(words: &[String]) -> Result<[Typed; 2], Error> {
     let mut sides: Vec<Vec<&String>> = Vec::new();
     let mut rest = words.iter();
     let mut sets = false;
@@ -113,9 +118,7 @@ fn split(words: &[String]) -> Result<[Typed; 2], Failure> {
         }
         sets = word == "--set";
         let Some(side) = sides.last_mut() else {
-            return Err(Failure::usage(format!(
-                "`{word}` stands before the run that it belongs to"
-            )));
+            return Err(Error::usage(format!("`{word}` stands before the run that it belongs to")));
         };
         side.push(word);
         if !word.contains('=') {
@@ -124,29 +127,27 @@ fn split(words: &[String]) -> Result<[Typed; 2], Failure> {
     }
     let count = sides.len();
     let sides: [Vec<&String>; 2] = sides.try_into().map_err(|_| {
-        Failure::usage(format!("diff compares two runs; here are {count}: A [OPTIONS] B [OPTIONS]"))
+        Error::usage(format!("diff compares two runs; here are {count}: A [OPTIONS] B [OPTIONS]"))
     })?;
     let [a, b] = sides.map(|words| {
         Typed::try_parse_from(words).map_err(|e| {
-            Failure::usage(e.to_string().trim_end().trim_start_matches("error: ").to_string())
+            Error::usage(e.to_string().trim_end().trim_start_matches("error: ").to_string())
         })
     });
-    let mut sides = [a?, b?];
-    sides.iter_mut().for_each(|side| crate::replay::apply_plan(&mut side.changes));
-    Ok(sides)
+    Ok([a?, b?])
 }
 
-fn side(session: &Session, typed: &Typed) -> Result<Side, Failure> {
+fn side(session: &Session, typed: &Typed) -> Result<Side, Error> {
     let label = format!("{}{}", quoted(&typed.what), typed.changes.typed());
     let Some((name, number)) = typed.what.rsplit_once('@') else {
         let path = Path::new(&typed.what);
         if !path.exists() {
             let text = format!("`{}` is neither SCENARIO@SEED nor a trace file", typed.what);
-            return Err(Failure::usage(text));
+            return Err(Error::usage(text));
         }
         return Ok(Side::File { label, entries: read(path)? });
     };
-    let seed = seed(number).map_err(Failure::usage)?;
+    let seed = seed(number).map_err(Error::usage)?;
     let scenario = session.scenario(name, &typed.changes.sets)?;
     let options = session.options(&scenario, Some(seed), &typed.changes, Trace::Off)?;
     Ok(Side::Run { label, scenario, options: Box::new(options) })
@@ -163,15 +164,15 @@ impl Side {
         &self,
         session: &Session,
         window: std::ops::Range<u64>,
-    ) -> Result<Option<Outcome>, Failure> {
+    ) -> Result<Option<Outcome>, Error> {
         let Side::Run { scenario, options, .. } = self else { return Ok(None) };
         let options = Options { window, ..(**options).clone() };
-        kernel::run::run(scenario, session.registry, &options).map(Some).map_err(Failure::data)
+        kernel::run::run(scenario, session.registry, &options).map(Some).map_err(Error::data)
     }
 }
 
 /// The entries of both that matter, from the same number on, and how many there are in all.
-fn entries(session: &Session, sides: &[Side; 2]) -> Result<([Vec<Entry>; 2], [u64; 2]), Failure> {
+fn entries(session: &Session, sides: &[Side; 2]) -> Result<([Vec<Entry>; 2], [u64; 2]), Error> {
     let run = |side: &Side| side.outcome(session, 0..0);
     let window = match (run(&sides[0])?, run(&sides[1])?) {
         (Some(a), Some(b)) => match compare(&Print::from(&a), &Print::from(&b)) {
@@ -180,7 +181,7 @@ fn entries(session: &Session, sides: &[Side; 2]) -> Result<([Vec<Entry>; 2], [u6
         },
         _ => 0..u64::MAX,
     };
-    let one = |side: &Side| -> Result<(Vec<Entry>, u64), Failure> {
+    let one = |side: &Side| -> Result<(Vec<Entry>, u64), Error> {
         Ok(match (side, side.outcome(session, window.clone())?) {
             (_, Some(outcome)) => (outcome.entries, outcome.events),
             (Side::File { entries, .. }, None) => (entries.clone(), entries.len() as u64),
@@ -247,9 +248,9 @@ pub fn lines(entries: &[Entry]) -> Vec<Value> {
 }
 
 /// Writes a trace file.
-pub fn keep(path: &Path, entries: &[Entry]) -> Result<(), Failure> {
+pub fn keep(path: &Path, entries: &[Entry]) -> Result<(), Error> {
     let text: String = entries.iter().map(|e| format!("{}\n", line_of(e))).collect();
-    write_whole(path, &text)
+    write_atomically(path, &text)
 }
 
 /// An entry from JSON; `None` if it is none.
@@ -264,21 +265,21 @@ pub fn entry(line: &Value) -> Option<Entry> {
     })
 }
 
-fn read(path: &Path) -> Result<Vec<Entry>, Failure> {
-    let file = fs::File::open(path).map_err(|e| Failure::io(path, &e))?;
-    let lines = text::decoded(BufReader::new(file)).map_err(|e| Failure::input(path, &e))?.lines();
+fn read(path: &Path) -> Result<Vec<Entry>, Error> {
+    let file = fs::File::open(path).map_err(|e| Error::io(path, &e))?;
+    let lines = text::decoded(BufReader::new(file)).map_err(|e| Error::input(path, &e))?.lines();
     let mut entries = Vec::new();
     for (i, line) in lines.enumerate() {
-        let line = line.map_err(|e| Failure::input(path, &e))?;
+        let line = line.map_err(|e| Error::input(path, &e))?;
         let value = serde_json::from_str::<Value>(&line).ok();
         let Some(entry) = value.as_ref().and_then(entry) else {
             let text = format!("{}:{}: not a line of a trace file", path.display(), i + 1);
-            return Err(Failure::data(text));
+            return Err(Error::data(text));
         };
         entries.push(entry);
     }
     if entries.is_empty() {
-        return Err(Failure::data(format!("{}: holds no entry", path.display())));
+        return Err(Error::data(format!("{}: holds no entry", path.display())));
     }
     Ok(entries)
 }
@@ -297,7 +298,7 @@ mod tests {
     fn options_belong_to_the_run_that_they_follow() {
         let [a, b] = split(&words("swarm@7 --plant x --set k=v swarm@8 --interleaving=2")).unwrap();
         assert_eq!(
-            (a.changes.plants, a.changes.sets.len(), a.changes.interleaving),
+            (a.changes.0.plants, a.changes.sets.len(), a.changes.interleaving),
             (words("x"), 1, 0)
         );
         assert_eq!((b.what.as_str(), b.changes.interleaving), ("swarm@8", 2));

@@ -16,13 +16,14 @@ use kernel::claims::layout::{Layout, Table, filled};
 use kernel::claims::{Role, Row};
 use kernel::scenario::Scenario;
 
-use crate::interrupt::Interrupt;
-use crate::lanes::jobs;
-use crate::ledger::sum;
 use crate::reproduce::{Bench, Done, Scale};
 use crate::scoreboard::{self, Judged};
-use crate::session::{Failure, Session, join};
-use crate::words::heads;
+use kernel::error::{Error, join};
+use kernel::hash::short_hash;
+use kernel::parallel::jobs;
+use kernel::session::Session;
+use report::glossary::heads;
+use report::interrupt::Interrupt;
 
 /// So many seeds of each scenario are run by `update-results --check`.
 const CHECKED: u64 = 2;
@@ -36,12 +37,12 @@ pub fn page(
     name: &str,
     known: Option<&str>,
     interrupt: &Interrupt,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, Error> {
     let model = Bench::new(session, Some(name), Scale::Model)?;
     let (file, text) = session.library.document(name)?;
     let rows: Vec<&Row> = model.rows.iter().map(|(_, row)| row).collect();
     let layout =
-        Layout::read(&file, &text, &rows).map_err(|problems| Failure::data(join(&problems)))?;
+        Layout::read(&file, &text, &rows).map_err(|problems| Error::data(join(&problems)))?;
     let few = |s: &Scenario| 0..s.claims.seeds.min(CHECKED);
     let Some(checked) = model.run(&few, jobs(None), interrupt)? else { return Ok(None) };
     let section = section(&text, &checked);
@@ -156,7 +157,7 @@ fn section(layout: &str, done: &Done) -> String {
     format!(
         "{SECTION}\n\nSeeds {start}..{end} of each scenario, which `update-results --check` runs again; \
          layout and claims have the sum {}.{models}\n\n{}",
-        sum(made_of.as_bytes()),
+        short_hash(made_of.as_bytes()),
         markdown(&heads, &lines)
     )
 }

@@ -19,10 +19,11 @@ use kernel::scenario::keys::tables;
 use kernel::study::Study;
 use kernel::study::column::Per;
 
-use crate::session::{Failure, Session};
-use crate::table::{row, short, table, wrapped};
-use crate::terminal::{Paint, out};
-use crate::words::{KINDS, Meaning};
+use kernel::error::Error;
+use kernel::session::Session;
+use report::glossary::{KINDS, Meaning};
+use report::table::{row, short, table, wrapped};
+use report::terminal::{Paint, out};
 
 /// How many words an unknown one may have meant.
 const NEAREST_MAX: usize = 5;
@@ -69,7 +70,7 @@ pub struct Args {
 }
 
 /// Prints what is known about a word.
-pub fn explain(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn explain(session: &Session, args: &Args) -> Result<i32, Error> {
     // As it is printed, or as `show` and messages have it: a key with its table before it.
     let typed = match args.word.rsplit_once('.') {
         Some((table, key)) if !table.ends_with('.') && !is_toml(&args.word) => key,
@@ -101,7 +102,7 @@ pub fn explain(session: &Session, args: &Args) -> Result<i32, Failure> {
         let keys = owners(session.registry).into_iter().flat_map(|owner| owner.1);
         all.extend(keys.map(|key| key.name));
         all.extend(names.iter().chain(&studies).chain(&profiles).map(String::as_str));
-        return Err(Failure::usage(format!("there is no word `{word}`; {}", meant(word, all))));
+        return Err(Error::usage(format!("there is no word `{word}`; {}", meant(word, all))));
     }
     out(&text);
     Ok(exit::OK)

@@ -22,10 +22,12 @@ use kernel::profile::Constant;
 use kernel::scenario::Scenario;
 
 use crate::gather::{Measured, Order, Runs, gather};
-use crate::interrupt::Interrupt;
 use crate::reproduce::Bench;
 use crate::scoreboard::Judged;
-use crate::session::{Failure, Session, known, write_whole};
+use kernel::error::Error;
+use kernel::files::write_atomically;
+use kernel::session::{Session, known};
+use report::interrupt::Interrupt;
 
 /// Seeds of each trial.
 const SEEDS: u64 = 2;
@@ -65,7 +67,7 @@ fn figure(row: &Row) -> Option<(&str, f64)> {
 }
 
 impl Task {
-    fn new(bench: &Bench<'_>, on: &str) -> Result<Task, Failure> {
+    fn new(bench: &Bench<'_>, on: &str) -> Result<Task, Error> {
         let names: BTreeSet<&str> = bench.rows.iter().map(|(s, _)| s.name.as_str()).collect();
         known(on, names, "--fit-on: no scenario of this report")?;
         let (first, _) = bench.rows.iter().find(|(s, _)| s.name == on).expect("it is known");
@@ -76,7 +78,7 @@ impl Task {
             here.filter_map(|(_, row)| Some((row.name(), figure(row)?.0))).unzip();
         if named.is_empty() {
             let text = format!("--fit-on: no constant of {} was fitted on this report", profile.0);
-            return Err(Failure::usage(text));
+            return Err(Error::usage(text));
         }
         let names_one = |c: &&Constant| c.fitted_on.iter().any(|row| named.contains(row));
         let constants = first.profile.constants.iter().filter(names_one).cloned().collect();
@@ -86,7 +88,7 @@ impl Task {
         let Some((scenario, _)) = rows.first() else {
             let measures: Vec<&str> = measures.into_iter().collect();
             let text = format!("--fit-on: `{on}` claims nothing about {}", measures.join(" or "));
-            return Err(Failure::usage(text));
+            return Err(Error::usage(text));
         };
         // What a model to scale has of it.
         let modelled = |(s, row): &&(Arc<Scenario>, Row)| {
@@ -131,11 +133,11 @@ pub fn fit(
     on: &str,
     jobs: usize,
     interrupt: &Interrupt,
-) -> Result<Option<Fitted>, Failure> {
+) -> Result<Option<Fitted>, Error> {
     let task = Task::new(bench, on)?;
     let session = bench.session;
     let mut trials = 0;
-    let mut tried = |points: &[Vec<u64>]| -> Result<Option<Vec<f64>>, Failure> {
+    let mut tried = |points: &[Vec<u64>]| -> Result<Option<Vec<f64>>, Error> {
         let order = |point: &Vec<u64>| Order::new(session, on, task.sets(point), 0..SEEDS);
         let orders: Vec<Order> = points.iter().map(order).collect::<Result<_, _>>()?;
         trials += points.len();
@@ -166,7 +168,7 @@ pub fn fit(
     if !best.is_finite() {
         let names: Vec<&str> = task.wanted.iter().map(|(name, _)| name.as_str()).collect();
         let text = format!("--fit-on: runs of `{on}` do not all come to {}", names.join(" and "));
-        return Err(Failure::data(text));
+        return Err(Error::data(text));
     }
     let sets = task.sets(&at);
     let values = task.values(&at);
@@ -216,9 +218,9 @@ impl Fitted {
     }
 
     /// Writes the profile with these constants.
-    pub fn write(&self, session: &Session, path: &Path) -> Result<(), Failure> {
+    pub fn write(&self, session: &Session, path: &Path) -> Result<(), Error> {
         let (_, text) = session.library.profile_text(&self.profile)?;
-        write_whole(path, &self.rewritten(&text))
+        write_atomically(path, &self.rewritten(&text))
     }
 
     /// A profile's text with what was fitted in the place of what was there.

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kernel::Time;
 use kernel::branch::Branch;
 
-use crate::coverage::Pair;
+use kernel::sweep::coverage::Pair;
 
 /// What one search has reached.
 #[derive(Default)]

@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::session::Failure;
+use kernel::error::Error;
 
 /// The check, and the seed and the position of the scenario with which to see it again.
 pub type Catch = (String, u64, usize);
@@ -30,8 +30,8 @@ pub fn search(
     range: u64,
     seeds: Range<u64>,
     stop: &dyn Fn() -> bool,
-    mut caught_by: impl FnMut(u64) -> Result<Option<Catch>, Failure>,
-) -> Result<Option<Hunt>, Failure> {
+    mut caught_by: impl FnMut(u64) -> Result<Option<Catch>, Error>,
+) -> Result<Option<Hunt>, Error> {
     let begun = Instant::now();
     let mut run = 0;
     let mut caught = None;
@@ -99,7 +99,7 @@ mod tests {
     use kernel::outcome::exit;
 
     use super::*;
-    use crate::terminal::grouped;
+    use report::text::grouped;
 
     #[test]
     fn quantiles_are_values_that_occurred() {
@@ -146,7 +146,7 @@ mod tests {
         let go_on = || false;
         let tried = |bad: u64| {
             search(0, 0..9, &go_on, |seed| match seed {
-                n if n == bad => Err(Failure::unrun("seed", kernel::run::PANICKED.to_string())),
+                n if n == bad => Err(Error::unrun("seed", kernel::run::PANICKED.to_string())),
                 5 => Ok(Some(("read_fresh".to_string(), seed, 0))),
                 _ => Ok(None),
             })

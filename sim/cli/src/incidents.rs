@@ -23,11 +23,12 @@ use kernel::scenario::{Incident, Scenario, Symptom};
 use serde_json::{Value, json};
 
 use crate::args::{Format, seed};
-use crate::progress::Progress;
-use crate::report::{Figures, Page};
-use crate::session::{Failure, Session, known, worst};
-use crate::table::{row, table, wrapped};
-use crate::terminal::{Paint, out};
+use kernel::error::{Error, worst};
+use kernel::session::{Session, known};
+use report::progress::Progress;
+use report::run::page::{Figures, Page};
+use report::table::{row, table, wrapped};
+use report::terminal::{Paint, out};
 
 /// Columns of the list, in characters: reported, ours, cure.
 const WIDTHS: [usize; 3] = [50, 32, 34];
@@ -69,11 +70,11 @@ struct Entry {
     /// What the reader's measures say of its symptoms.
     alike: Option<like::Alike>,
     /// Or why it cannot run here.
-    pair: Option<Result<Pair, Failure>>,
+    pair: Option<Result<Pair, Error>>,
 }
 
 /// Lists incidents, or tells one.
-pub fn incidents(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn incidents(session: &Session, args: &Args) -> Result<i32, Error> {
     let all = session.library.incidents()?;
     if let [name] = &args.words[..]
         && let Some(told) = all.iter().find(|told| told.name == *name || told.cure == *name)
@@ -91,7 +92,7 @@ pub fn incidents(session: &Session, args: &Args) -> Result<i32, Failure> {
         for entry in &mut entries {
             let alike = like::held_against(&entry.told.symptoms, &measures);
             entry.alike =
-                Some(alike.map_err(|why| Failure::data(format!("{}: {why}", path.display())))?);
+                Some(alike.map_err(|why| Error::data(format!("{}: {why}", path.display())))?);
         }
         entries.retain(|entry| entry.alike.iter().any(|alike| !alike.holds.is_empty()));
         entries.sort_by_key(|e| {
@@ -135,10 +136,10 @@ fn meant<'a>(all: &'a [Told], words: &[String]) -> Vec<&'a Told> {
     all.iter().filter(|told| Some(rank(told)) == best).collect()
 }
 
-fn pair(session: &Session, told: &Told, seed: u64, trace: Trace) -> Result<Pair, Failure> {
+fn pair(session: &Session, told: &Told, seed: u64, trace: Trace) -> Result<Pair, Error> {
     let outcome = |scenario, trace| {
         let options = Options { trace, ..Options::seed(seed) };
-        run(scenario, session.registry, &options).map_err(|why| Failure::unrun(&told.name, why))
+        run(scenario, session.registry, &options).map_err(|why| Error::unrun(&told.name, why))
     };
     let scenario = session.scenario(&told.name, &[])?;
     let cure = session.scenario(&told.cure, &[])?;
@@ -239,7 +240,7 @@ fn list(entries: &[Entry], program: &str) -> String {
 }
 
 /// What the report says, and then the run.
-fn page(session: &Session, told: &Told, args: &Args) -> Result<i32, Failure> {
+fn page(session: &Session, told: &Told, args: &Args) -> Result<i32, Error> {
     let trace = if args.format == Format::Json { Trace::Off } else { Trace::Short };
     let pair = pair(session, told, args.seed, trace);
     if args.format == Format::Json {

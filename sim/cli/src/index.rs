@@ -12,9 +12,10 @@ use std::sync::Arc;
 use kernel::scenario::{Scenario, Symptom};
 
 use crate::document::markdown;
-use crate::report::asked_for;
-use crate::session::{Failure, Session};
-use crate::table::short;
+use kernel::error::Error;
+use kernel::session::Session;
+use report::run::page::asked_for;
+use report::table::short;
 
 /// Figures of a scenario that shows no illness.
 const FIGURES_MAX: usize = 3;
@@ -22,7 +23,7 @@ const FIGURES_MAX: usize = 3;
 const WIDTH: usize = 200;
 
 /// The index of a folder of results.
-pub fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Result<String, Failure> {
+pub fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Result<String, Error> {
     let read = |file: &str| fs::read_to_string(dir.join(file)).unwrap_or_default();
     let mut text = format!(
         "# Results\n\nWhat reports, studies and scenarios come to. `{} update-results` writes these files, \

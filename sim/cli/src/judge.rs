@@ -21,8 +21,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use self::reading::Reading;
 use self::tally::Tally;
 use crate::args::Format;
-use crate::session::Failure;
-use crate::terminal::{err, out};
+use kernel::error::Error;
+use report::terminal::{err, out};
 
 /// What `judge --help` says beside its options.
 const MORE: &str = "\
@@ -148,9 +148,9 @@ impl Judge {
 }
 
 /// Judges files.
-pub fn judge(args: &Judge) -> Result<i32, Failure> {
+pub fn judge(args: &Judge) -> Result<i32, Error> {
     if args.watch && args.files.len() > 1 {
-        return Err(Failure::usage("--watch follows one file"));
+        return Err(Error::usage("--watch follows one file"));
     }
     let options = args.options();
     let mut tally = Tally::new(args.format);
@@ -180,7 +180,7 @@ pub fn judge(args: &Judge) -> Result<i32, Failure> {
 }
 
 /// Reads a file to its end.
-fn whole(file: &Path, mut reading: Reading<'_>) -> Result<(), Failure> {
+fn whole(file: &Path, mut reading: Reading<'_>) -> Result<(), Error> {
     for line in source::lines(file, None)? {
         reading.line(line?)?;
     }

@@ -11,77 +11,45 @@ compile_error!(
      sets it, and without RUSTFLAGS in the environment"
 );
 
-mod again;
 mod args;
-mod axis;
 mod calibrate;
 mod cause;
 mod check_program;
-mod commands;
 mod compare;
-mod coverage;
 mod delta;
 mod diff;
 mod document;
 mod explain;
-mod findings;
 mod fit;
-mod fleet;
 mod gather;
 mod guide;
-mod heat;
 mod help;
-mod html;
 mod hunt;
-mod idle;
 mod incidents;
 mod index;
-mod interrupt;
 mod judge;
-mod kept;
-mod lanes;
-mod layout;
-mod ledger;
 mod list;
 mod log;
 mod machine;
 mod man;
 mod merge;
-mod origin;
-mod other_build;
-mod plane;
 mod plants;
 mod probe;
-mod process;
-mod progress;
-mod record;
-mod replay;
-mod report;
 mod reproduce;
 mod run;
-mod schedule;
 mod scoreboard;
-mod seeds;
 mod sensitivity;
-mod session;
 mod show;
 mod shrink;
 mod state;
 mod storm;
-mod story;
 mod study;
-mod summary;
 mod sweep;
-mod table;
-mod tally;
-mod terminal;
 mod tour;
 mod tune;
 mod update_results;
 mod verify;
 mod witness;
-mod words;
-mod worker;
 
 use std::path::Path;
 
@@ -90,35 +58,38 @@ use clap::{CommandFactory, FromArgMatches};
 use kernel::outcome::exit;
 use kernel::registry::Registry;
 
-pub use crate::args::quoted;
 use crate::args::{Arguments, Command, Tour};
-use crate::session::{Failure, Session};
+pub use host::text::quoted;
+use kernel::error::Error;
+use kernel::session::Session;
+use report::terminal;
 
 /// Runs the program with the words of this registry; the result is its exit code.
 pub fn main(registry: Registry) -> i32 {
-    let program = registry.program();
+    let session = Session::new(kernel::run::leak(registry)).with_notes(report::progress::note);
+    if let Some(served) = kernel::sweep::serve_if_worker(&session) {
+        return exit_code(served.map(|()| exit::OK));
+    }
+    let program = session.registry.program();
     let command = Arguments::command().bin_name(program).override_help(help::help(program));
     let parsed = command.try_get_matches().and_then(|m| Arguments::from_arg_matches(&m));
     let arguments = match parsed {
         Ok(arguments) => arguments,
         Err(error) => return refuse(&error),
     };
-    let mut command = arguments.command.unwrap_or_else(|| Command::Tour(Tour::default()));
-    if let Some(changes) = command.changes() {
-        changes.expand_shorthands();
-        replay::apply_plan(changes);
-    }
-    let session = Session::new(kernel::run::leak(registry));
-    match dispatch(&session, command) {
-        Ok(code) => code,
-        Err(Failure { code, text }) => {
-            terminal::err(&format!("error: {text}\n"));
-            code
-        }
-    }
+    let command = arguments.command.unwrap_or_else(|| Command::Tour(Tour::default()));
+    exit_code(dispatch(&session, command))
 }
 
-fn dispatch(session: &Session, command: Command) -> Result<i32, Failure> {
+/// The exit code of a command; an error is printed first.
+fn exit_code(result: Result<i32, Error>) -> i32 {
+    result.unwrap_or_else(|error| {
+        terminal::err(&format!("error: {error}\n"));
+        error.code
+    })
+}
+
+fn dispatch(session: &Session, command: Command) -> Result<i32, Error> {
     match command {
         Command::Tour(args) => tour::tour(session, &args),
         Command::CheckProgram(args) => check_program::check_program(&args),
@@ -145,7 +116,7 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Failure> {
         Command::Man(man) => {
             let command = Arguments::command().about(help::ABOUT).after_help(help::CODES);
             let text = man.text(command);
-            terminal::out(&text.map_err(|error| Failure::io(Path::new("the manual"), &error))?);
+            terminal::out(&text.map_err(|error| Error::io(Path::new("the manual"), &error))?);
             Ok(exit::OK)
         }
         Command::Diff(args) => diff::diff(session, &args),
@@ -154,7 +125,6 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Failure> {
         Command::Witness(args) => witness::witness(session, &args),
         Command::Study(args) => study::study(session, &args),
         Command::Gauge(args) => study::gauge::gauge(session, &args),
-        Command::Worker(args) => worker::worker(session, &args),
     }
 }
 

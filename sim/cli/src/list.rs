@@ -13,9 +13,10 @@ use serde_json::{Map, Value, json};
 
 use crate::args::{Format, List};
 use crate::explain::events;
-use crate::session::{Failure, Session};
-use crate::table::{short, table, wrapped};
-use crate::terminal::{Paint, out};
+use kernel::error::Error;
+use kernel::session::Session;
+use report::table::{short, table, wrapped};
+use report::terminal::{Paint, out};
 
 /// A heading, and words with what they mean.
 type Section = (&'static str, Vec<(String, String)>);
@@ -24,7 +25,7 @@ type Section = (&'static str, Vec<(String, String)>);
 const TITLED: usize = 3;
 
 /// Prints all words.
-pub fn list(session: &Session, args: &List) -> Result<i32, Failure> {
+pub fn list(session: &Session, args: &List) -> Result<i32, Error> {
     let sections = sections(session);
     out(&match args.format {
         Format::Json => format!("{}\n", as_json(session.registry, &sections)),

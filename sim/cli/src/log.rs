@@ -12,12 +12,12 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use crate::session::Failure;
+use kernel::error::Error;
 
 /// Starts logging for the rest of the process.
-pub fn start(filter: &str) -> Result<(), Failure> {
+pub fn start(filter: &str) -> Result<(), Error> {
     let filter = EnvFilter::try_new(filter)
-        .map_err(|e| Failure::usage(format!("--log {filter}: {e}; write for example `debug`")))?;
+        .map_err(|e| Error::usage(format!("--log {filter}: {e}; write for example `debug`")))?;
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)

@@ -13,7 +13,8 @@ use std::time::Duration;
 use host::unit::{nanos, show_quantiles};
 use kernel::profile::Hardware;
 
-use crate::session::{Failure, Session};
+use kernel::error::Error;
+use kernel::session::Session;
 
 use constants::Constants;
 use shape::{ALL, HALF, Known, P99, Tail};
@@ -69,7 +70,7 @@ impl MachineArgs {
     }
 
     /// The profile that was named, with what was given in place of its own.
-    pub fn constants(&self, session: &Session) -> Result<Constants, Failure> {
+    pub fn constants(&self, session: &Session) -> Result<Constants, Error> {
         let mut constants = Constants::load(session, self.name())?;
         for (name, value, flag) in self.given(&constants.hardware)? {
             let origin = format!("Given as {flag}; the rest of it follows {}.", self.name());
@@ -79,7 +80,7 @@ impl MachineArgs {
     }
 
     /// What was given in place of such a machine's constants: name, value, and the flag as it was typed.
-    pub fn given(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Failure> {
+    pub fn given(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Error> {
         let mut given = Vec::new();
         if let Some(text) = &self.rtt {
             let trip =
@@ -102,9 +103,9 @@ impl MachineArgs {
         flag: &str,
         text: &str,
         base: impl Fn(u32) -> Duration,
-    ) -> Result<Known, Failure> {
+    ) -> Result<Known, Error> {
         let known =
-            Known::parse(text, ALLOWED).map_err(|why| Failure::usage(format!("{flag}: {why}")))?;
+            Known::parse(text, ALLOWED).map_err(|why| Error::usage(format!("{flag}: {why}")))?;
         let from = if self.profile.is_some() { HALF + 1 } else { ALL };
         Ok(known.on_top_of(from, |p| nanos(base(p))))
     }

@@ -35,16 +35,19 @@ use kernel::shrink::Failure as Kind;
 use serde_json::{Value, json};
 
 use crate::args::{Format, seeds};
-use crate::coverage;
 use crate::guide::Guide;
 use crate::hunt::{Hunt, Wait, search};
-use crate::interrupt::{Interrupt, lock};
-use crate::lanes::{each, jobs};
-use crate::progress::Progress;
-use crate::session::{Failure, Session, known};
 use crate::shrink;
-use crate::table::{row, table};
-use crate::terminal::{grouped, out};
+use kernel::error::Error;
+use kernel::parallel::locked;
+use kernel::parallel::{each, jobs};
+use kernel::session::{Session, known};
+use kernel::sweep::coverage;
+use report::interrupt::Interrupt;
+use report::progress::Progress;
+use report::table::{row, table};
+use report::terminal::out;
+use report::text::grouped;
 
 /// Into so many ranges the seeds are cut.
 const RANGES: u64 = 20;
@@ -110,17 +113,17 @@ struct Board {
     done: u64,
     begun: Instant,
     told: bool,
-    trouble: Option<Failure>,
+    trouble: Option<Error>,
 }
 
 /// Searches for plants and prints how long that took.
-pub fn plants(session: &Session, args: &Plants) -> Result<i32, Failure> {
+pub fn plants(session: &Session, args: &Plants) -> Result<i32, Error> {
     let length = (args.seeds.end - args.seeds.start) / RANGES;
     if length == 0 {
         let from = args.seeds.start;
         let to = args.seeds.end;
         let text = format!("{from}..{to} cannot be cut into {RANGES} ranges; give more seeds");
-        return Err(Failure::usage(text));
+        return Err(Error::usage(text));
     }
     let Game { quarries, left_out } = game(session, &args.words)?;
     let begun = Instant::now();
@@ -141,7 +144,7 @@ pub fn plants(session: &Session, args: &Plants) -> Result<i32, Failure> {
     }));
     let for_last = board.clone();
     interrupt.last_words(move || {
-        lock(&for_last).finish();
+        locked(&for_last).finish();
         std::process::exit(exit::INTERRUPTED);
     });
     let failed = AtomicBool::new(false);
@@ -154,25 +157,25 @@ pub fn plants(session: &Session, args: &Plants) -> Result<i32, Failure> {
         let plant = unit % quarries.len();
         let first = args.seeds.start + range * length;
         match quarries[plant].hunt(session, (range, first..first + length), args.guided, &stop) {
-            Ok(Some(hunt)) => lock(&board).take(plant, hunt),
+            Ok(Some(hunt)) => locked(&board).take(plant, hunt),
             Ok(None) => {}
             Err(failure) => {
                 failed.store(true, Ordering::SeqCst);
-                lock(&board).trouble.get_or_insert(failure);
+                locked(&board).trouble.get_or_insert(failure);
             }
         }
     };
     each(total as usize, jobs(args.jobs), &stop, hunt, |_, ()| ());
     shrink_each(session, args, &quarries, &board, &interrupt, &stop);
     let interrupted = interrupt.came();
-    let mut board = lock(&board);
+    let mut board = locked(&board);
     let code = board.finish();
     board.trouble.take().map_or(Ok(()), Err)?;
     Ok(if interrupted { exit::INTERRUPTED } else { code })
 }
 
 /// The plants that were asked for, each with the default sweep of a node that has it.
-fn game(session: &Session, words: &[String]) -> Result<Game, Failure> {
+fn game(session: &Session, words: &[String]) -> Result<Game, Error> {
     let all = || session.registry.nodes.iter().flat_map(|n| n.plants).map(|p| p.0);
     for word in words {
         known(word, all(), "no node has a plant")?;
@@ -202,14 +205,14 @@ fn game(session: &Session, words: &[String]) -> Result<Game, Failure> {
         let alone: Vec<&str> = found.into_iter().filter(|word| !swept(word)).collect();
         if let (Some(word), false) = (alone.first(), words.is_empty()) {
             let text = format!("{word}: node `{}` has no scenario named {SWARM}*", node.word);
-            return Err(Failure::usage(text));
+            return Err(Error::usage(text));
         }
         if !alone.is_empty() {
             game.left_out.push((node.word, alone));
         }
     }
     if game.quarries.is_empty() {
-        return Err(Failure::usage("there are no plants to search for"));
+        return Err(Error::usage("there are no plants to search for"));
     }
     Ok(game)
 }
@@ -226,7 +229,7 @@ impl Quarry {
         (range, seeds): (u64, Range<u64>),
         guided: bool,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Hunt>, Failure> {
+    ) -> Result<Option<Hunt>, Error> {
         let first = seeds.start;
         let mut fresh = seeds.start;
         let mut guide = Guide::default();
@@ -241,7 +244,7 @@ impl Quarry {
             let named = |why| {
                 let word = self.word;
                 let name = &scenario.name;
-                Failure::unrun(&format!("{word}: seed {seed} of {name}"), why)
+                Error::unrun(&format!("{word}: seed {seed} of {name}"), why)
             };
             let outcome = kernel::run::run(scenario, session.registry, &options).map_err(named)?;
             if guided {
@@ -267,7 +270,7 @@ fn shrink_each(
     }
     for (i, quarry) in quarries.iter().enumerate() {
         let first = {
-            let hunts = &lock(board).hunts[i];
+            let hunts = &locked(board).hunts[i];
             let caught = hunts.iter().filter(|h| h.caught.is_some()).min_by_key(|h| h.range);
             caught.and_then(|h| h.caught.clone())
         };
@@ -281,7 +284,7 @@ fn shrink_each(
         let size =
             shrink::size(session, &quarry.swarms[at], &options, budget, jobs, interrupt.stop());
         if let Some(size) = size {
-            lock(board).shrunk.insert(i, size);
+            locked(board).shrunk.insert(i, size);
         }
     }
 }

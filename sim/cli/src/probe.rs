@@ -22,12 +22,14 @@ use host::unit::{Size, parse_size};
 use kernel::outcome::exit;
 
 use crate::args::Format;
-use crate::interrupt::Interrupt;
 use crate::machine::constants::Constants;
 use crate::machine::load::{rate, time_within, value};
 use crate::machine::{MachineArgs, about};
-use crate::session::{Failure, Session, writable, write_whole};
-use crate::terminal::{Paint, err, out};
+use kernel::error::Error;
+use kernel::files::{writable, write_atomically};
+use kernel::session::Session;
+use report::interrupt::Interrupt;
+use report::terminal::{Paint, err, out};
 
 pub use disk::Scratch;
 pub use link::{Echo, free_addresses};
@@ -78,7 +80,7 @@ pub struct Args {
 }
 
 /// Measures, and writes a profile.
-pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn probe(session: &Session, args: &Args) -> Result<i32, Error> {
     if let Some(address) = &args.listen {
         let echo = Echo::at(address)?;
         err(&format!("answering probes at {}; Ctrl-C ends it\n", echo.address));
@@ -87,12 +89,12 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
     }
     let measures = args.dir.is_some() || !args.peers.is_empty();
     if !measures && args.fio.is_none() && args.ping.is_none() && !args.machine.is_given() {
-        return Err(Failure::usage(
+        return Err(Error::usage(
             "nothing to go by: name a folder or a --peer to measure, or give --fio, --ping, --rtt or --fsync",
         ));
     }
     if args.out.as_ref().is_some_and(|path| !host::text::is_toml(&path.to_string_lossy())) {
-        return Err(Failure::usage("--out: the name of a profile's file ends in .toml"));
+        return Err(Error::usage("--out: the name of a profile's file ends in .toml"));
     }
     args.out.as_deref().map_or(Ok(()), |path| writable(path, "toml"))?;
     let base = Constants::load(session, args.machine.name())?;
@@ -113,7 +115,7 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
     }
     if let Some(path) = file {
         let replaced = if path.exists() { ", in place of what was there" } else { "" };
-        write_whole(path, &profile)?;
+        write_atomically(path, &profile)?;
         err(&format!("profile written to {}{replaced}\n", path.display()));
     }
     let page =
@@ -131,7 +133,7 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Failure> {
 }
 
 /// Puts what it measures into a profile; also says whether a signal has cut that short.
-fn measure(args: &Args, constants: &mut Constants) -> Result<(Survey, bool), Failure> {
+fn measure(args: &Args, constants: &mut Constants) -> Result<(Survey, bool), Error> {
     let mut survey = Survey::default();
     let interrupt = Interrupt::listen()?;
     let Args { time, bytes, value, rate, .. } = *args;

@@ -24,17 +24,19 @@ use kernel::claims::{Row, Simulated};
 use kernel::outcome::exit;
 use kernel::scenario::Scenario;
 
-use crate::args::{Format, quoted, seeds};
+use crate::args::{Format, seeds};
 use crate::document::reasons;
 use crate::fit::fit;
 use crate::gather::{Order, gather};
-use crate::interrupt::Interrupt;
-use crate::lanes;
 use crate::scoreboard::{self, Batch, Judged};
 use crate::sensitivity::{Sensitivity, sensitivity};
-use crate::session::{Failure, Session, join, known, worst};
-use crate::table::{table, wrapped};
-use crate::terminal::{Paint, err, out};
+use host::text::quoted;
+use kernel::error::{Error, join, worst};
+use kernel::parallel;
+use kernel::session::{Session, known};
+use report::interrupt::Interrupt;
+use report::table::{table, wrapped};
+use report::terminal::{Paint, err, out};
 
 /// What is said after a signal.
 const INTERRUPTED: &str = "\ninterrupted: nothing is reproduced\n";
@@ -114,13 +116,13 @@ pub struct Done {
 }
 
 /// Runs what has claims and prints what became of them.
-pub fn reproduce(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn reproduce(session: &Session, args: &Args) -> Result<i32, Error> {
     let scale = if args.scaled { Scale::Model } else { Scale::Full };
     let mut bench = Bench::new(session, args.what.as_deref(), scale)?;
     let interrupt = Interrupt::listen()?;
     interrupt.farewell(INTERRUPTED);
     let begun = Instant::now();
-    let jobs = lanes::jobs(args.jobs);
+    let jobs = parallel::jobs(args.jobs);
     let seeds = |s: &Scenario| args.seeds.clone().unwrap_or(0..s.claims.seeds);
     let interrupted = || {
         if interrupt.claim() {
@@ -174,13 +176,13 @@ pub fn reproduce(session: &Session, args: &Args) -> Result<i32, Failure> {
 }
 
 /// Refuses a file that cannot be written, before the minutes that its contents take.
-fn writable(path: &Path) -> Result<(), Failure> {
+fn writable(path: &Path) -> Result<(), Error> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     match parent {
         Some(parent) if !parent.is_dir() => {
-            Err(Failure::usage(format!("--out: there is no folder {}", parent.display())))
+            Err(Error::usage(format!("--out: there is no folder {}", parent.display())))
         }
-        _ if path.is_dir() => Err(Failure::usage(format!("--out: {} is a folder", path.display()))),
+        _ if path.is_dir() => Err(Error::usage(format!("--out: {} is a folder", path.display()))),
         _ => Ok(()),
     }
 }
@@ -200,14 +202,14 @@ impl Bench<'_> {
         session: &'a Session,
         what: Option<&str>,
         scale: Scale,
-    ) -> Result<Bench<'a>, Failure> {
+    ) -> Result<Bench<'a>, Error> {
         let names = session.library.scenario_names();
         let mut all = Vec::new();
         let mut sets = BTreeMap::new();
         let mut load = |asked: &str| {
             let scenario = session.scenario(asked, &[])?;
             if scale == Scale::Model || scenario.head.scale == 1 {
-                return Ok::<_, Failure>(scenario);
+                return Ok::<_, Error>(scenario);
             }
             let full = vec![("scale".to_string(), "1".to_string())];
             let scenario = session.scenario(asked, &full)?;
@@ -227,7 +229,7 @@ impl Bench<'_> {
         let reports = session.library.document_names();
         let problems = audit(&all, &reports);
         if !problems.is_empty() {
-            return Err(Failure::data(join(&problems)));
+            return Err(Error::data(join(&problems)));
         }
         let what = what.map(|what| session.registry.report(what).0);
         let wanted = what.map(|what| paths.iter().find(|p| p.1 == what).map_or(what, |p| p.0));
@@ -245,7 +247,7 @@ impl Bench<'_> {
         }
         if rows.is_empty() {
             let of = wanted.map_or(String::new(), |word| format!(" of `{word}`"));
-            return Err(Failure::usage(format!("no scenario claims a row{of}")));
+            return Err(Error::usage(format!("no scenario claims a row{of}")));
         }
         let mut places: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in &reports {
@@ -288,7 +290,7 @@ impl Bench<'_> {
         seeds: &dyn Fn(&Scenario) -> Range<u64>,
         jobs: usize,
         interrupt: &Interrupt,
-    ) -> Result<Option<Done>, Failure> {
+    ) -> Result<Option<Done>, Error> {
         let scenarios = self.scenarios();
         let mut orders = Vec::new();
         for (name, (asked, scenario)) in &scenarios {

@@ -18,28 +18,33 @@ use kernel::observe::{Audience, Observer};
 use kernel::outcome::{Examined, Outcome, Verdict, exit};
 use kernel::plan::Plan;
 use kernel::registry::Registry;
+use kernel::result::SeedResult;
 use kernel::run::{Options, examine};
 use kernel::scenario::Scenario;
-use serde_json::json;
+use serde::Serialize;
 
-use crate::args::{Changes, Format, Run, TraceLevel};
+use crate::args::{Format, Run, TraceLevel};
 use crate::cause;
 use crate::diff;
-use crate::fleet::locked;
-use crate::html;
-use crate::interrupt::Interrupt;
 use crate::log;
-use crate::origin::Origin;
-use crate::progress::{Progress, meanwhile};
-use crate::record::{Film, History, Perfetto, Recorder};
-use crate::replay::{self, Replay};
-use crate::report::{Figures, Page};
-use crate::session::{Failure, Session, known, writable, write_whole};
-use crate::story;
-use crate::terminal::{Paint, err, out};
+use ::report::run::html;
+use kernel::changes::Changes;
+use kernel::error::Error;
+use kernel::files::{writable, write_atomically};
+use kernel::origin::Origin;
+use kernel::parallel::locked;
+use kernel::replay;
+use kernel::replay::Replay;
+use kernel::session::{Session, known};
+use report::interrupt::Interrupt;
+use report::progress::{Progress, meanwhile};
+use report::run::page::{Figures, Page};
+use report::run::record::{Film, History, Perfetto, Recorder};
+use report::run::story;
+use report::terminal::{Paint, err, out};
 
 /// Runs a seed and prints what it came to.
-pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
+pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
     let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
     let options = session.options(&scenario, args.seed, &args.changes, level(args))?;
     let window = if args.keep_trace.is_some() { 0..u64::MAX } else { 0..0 };
@@ -61,7 +66,7 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
         let plan = options.plan.clone().unwrap_or_default();
         let expect = replay::expectation(session, &args.changes, &scenario, outcome)?;
         let kept = Plan { expect, ..kept(Plan { branch: options.branch, ..plan }, outcome) };
-        write_whole(path, &kept.artifact())?;
+        write_atomically(path, &kept.artifact())?;
         err(&format!("plan kept in {}\n", path.display()));
     }
     if let Some(path) = &args.keep_trace {
@@ -80,11 +85,11 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Failure> {
         ..Page::new(session, &args.scenario, &scenario, outcome)
     };
     if let Some((path, film)) = args.report.as_ref().zip(film) {
-        write_whole(path, &html::run(&Page { paint: Paint::Off, ..page.clone() }, film))?;
+        write_atomically(path, &html::page(&Page { paint: Paint::Off, ..page.clone() }, film))?;
         err(&format!("report written to {}\n", path.display()));
     }
     let expect = options.plan.as_ref().and_then(|plan| plan.expect.as_ref());
-    let replay = Replay::of(args, expect, &scenario, outcome);
+    let replay = Replay::of(args.recorded_by.as_ref(), expect, &scenario, outcome);
     match args.format {
         Format::Json => out(&json_line(&scenario, &examined, cure.as_ref(), replay.as_ref())),
         // An observed run has a trace though none was asked for.
@@ -115,7 +120,7 @@ pub fn report(
     asked: &str,
     changes: &Changes,
     seed: u64,
-) -> Result<String, Failure> {
+) -> Result<String, Error> {
     let scenario = session.scenario(asked, &changes.sets)?;
     let options = session.options(&scenario, Some(seed), changes, Trace::Short)?;
     let examined = with_progress(session, &scenario, &options, None)?;
@@ -136,7 +141,7 @@ fn diagnose(
     asked: &str,
     changes: &Changes,
     run: &Examined,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, Error> {
     let is_final = run.evidence.operations.iter().any(|op| op.blamed && op.is_final);
     if !is_final || run.outcome.class.is_none() {
         return Ok(None);
@@ -173,23 +178,27 @@ fn json_line(
     cure: Option<&Examined>,
     replay: Option<&Replay>,
 ) -> String {
-    let mut object = run.json(None);
-    object["cure"] = json!(cure.map(|cure| cure.json(None)));
-    if run.outcome.exit_code() != exit::OK {
-        object["origin"] = json!(Origin::here(scenario));
+    #[derive(Serialize)]
+    struct Line<'a> {
+        #[serde(flatten)]
+        result: SeedResult,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        origin: Option<Origin>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        replay: Option<&'a Replay>,
     }
-    if let Some(replay) = replay {
-        object["replay"] = replay.json();
-    }
-    format!("{object}\n")
+    let mut result = SeedResult::of(run);
+    result.cure = cure.map(|cure| Box::new(SeedResult::of(cure)));
+    let origin = (result.exit_code() != exit::OK).then(|| Origin::here(scenario));
+    kernel::json::line(&Line { result, origin, replay })
 }
 
 /// Refuses to write a plan over the scenario.
-fn keepable(args: &Run) -> Result<(), Failure> {
+fn keepable(args: &Run) -> Result<(), Error> {
     let place = |path: &Path| std::fs::canonicalize(path).ok();
     let own = place(Path::new(&args.scenario)).filter(|own| own.is_file());
     if own.is_some() && args.keep_plan.as_deref().and_then(place) == own {
-        return Err(Failure::usage("--keep-plan names the scenario's own file: name another"));
+        return Err(Error::usage("--keep-plan names the scenario's own file: name another"));
     }
     Ok(())
 }
@@ -200,9 +209,9 @@ fn recorded(
     args: &Run,
     scenario: &Arc<Scenario>,
     options: &Options,
-) -> Result<(Examined, Option<Film>), Failure> {
+) -> Result<(Examined, Option<Film>), Error> {
     if args.report.is_some() && args.report == args.perfetto {
-        return Err(Failure::usage("--report and --perfetto need a file each"));
+        return Err(Error::usage("--report and --perfetto need a file each"));
     }
     args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
     args.perfetto.as_deref().map_or(Ok(()), |path| writable(path, "json"))?;
@@ -223,11 +232,11 @@ fn recorded(
         let versioned = || locked(&recorder).history.take().and_then(History::edn);
         let history = examined.evidence.history.take().or_else(versioned);
         let none = || {
-            Failure::usage(
+            Error::usage(
                 "--keep-history: no client of this run asked anything of a key, or printed an operation",
             )
         };
-        write_whole(path, &history.ok_or_else(none)?)?;
+        write_atomically(path, &history.ok_or_else(none)?)?;
         err(&format!("history kept in {}\n", path.display()));
     }
     Ok((examined, film))
@@ -239,7 +248,7 @@ fn with_progress(
     scenario: &Arc<Scenario>,
     options: &Options,
     observer: Option<Arc<Mutex<dyn Observer>>>,
-) -> Result<Examined, Failure> {
+) -> Result<Examined, Error> {
     let head = &scenario.head;
     let planned_ns = options.plan.as_ref().and_then(|plan| plan.load).unwrap_or(u64::MAX);
     let load_ns = nanos(head.duration).min(planned_ns);
@@ -252,7 +261,7 @@ fn with_progress(
         || examine(scenario, session.registry, options, audience),
     );
     progress.clear();
-    outcome.map_err(Failure::data)
+    outcome.map_err(Error::data)
 }
 
 /// How much of the run is written down for what was asked for.
@@ -271,7 +280,7 @@ fn why(
     scenario: &Arc<Scenario>,
     options: &Options,
     outcome: &Outcome,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     let asked = cause::Args::of_run(args);
     let options = Options { window: 0..0, ..options.clone() };
     let interrupt = Interrupt::listen()?;
@@ -294,7 +303,7 @@ pub fn check_columns(
     registry: &Registry,
     scenario: &Scenario,
     outcome: &Outcome,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     if outcome.verdict == Verdict::Fail {
         return Ok(());
     }
@@ -304,7 +313,7 @@ pub fn check_columns(
     let complaint = format!("{}: measure.columns: no measure", scenario.name);
     for name in &scenario.columns {
         let known = known(name, names.iter().copied(), &complaint);
-        known.map_err(|failure| Failure::data(failure.text))?;
+        known.map_err(|failure| Error::data(failure.text))?;
     }
     Ok(())
 }

@@ -21,11 +21,12 @@ use kernel::scenario::Scenario;
 use serde_json::{Value, json};
 
 use crate::gather::{Measured, Runs};
-use crate::report::percent;
-use crate::session::Failure;
-use crate::table::{explained, row, short, table, wrapped};
-use crate::terminal::{Paint, grouped};
-use crate::words::heads;
+use kernel::error::Error;
+use report::glossary::heads;
+use report::run::page::percent;
+use report::table::{explained, row, short, table, wrapped};
+use report::terminal::Paint;
+use report::text::grouped;
 
 /// Runs by scenario.
 pub type Batch = BTreeMap<String, Arc<Runs>>;
@@ -64,7 +65,7 @@ impl Judged {
         row: &Row,
         batch: &Batch,
         seeds: &Range<u64>,
-    ) -> Result<Judged, Failure> {
+    ) -> Result<Judged, Error> {
         let (seen, mut verdict) = judge(scenario, row, batch, seeds)?;
         if batch.get(&scenario.name).is_some_and(|runs| tax_ppm(runs) > TAX_MAX_PPM) {
             verdict = Verdict::Nothing;
@@ -134,9 +135,7 @@ impl Judged {
 
 /// The largest share of virtual time that polls took in a run, in parts per million.
 fn tax_ppm(runs: &Runs) -> u64 {
-    let number = |line: &Value, name: &str| line[name].as_u64().unwrap_or_default();
-    let of = |line: &Value| tax(number(line, "polls"), number(line, "virtual_ns"));
-    runs.lines.values().map(of).max().unwrap_or_default()
+    runs.lines.values().map(|run| tax(run.polls, run.virtual_ns)).max().unwrap_or_default()
 }
 
 fn judge(
@@ -144,7 +143,7 @@ fn judge(
     row: &Row,
     batch: &Batch,
     seeds: &Range<u64>,
-) -> Result<(Seen, Verdict), Failure> {
+) -> Result<(Seen, Verdict), Error> {
     let measured = |of: &str, name: &str, figure: &Figure| {
         let runs = batch.get(of).cloned().unwrap_or_default();
         let measured = runs.measure(name, seeds);
@@ -155,7 +154,7 @@ fn judge(
             let value = &row.value;
             let text =
                 format!("{place}: claim.value: `{value}` is not in the unit of `{name}`: {unit}");
-            return Err(Failure::data(text));
+            return Err(Error::data(text));
         }
         Ok(measured)
     };

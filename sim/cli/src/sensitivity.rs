@@ -16,11 +16,12 @@ use kernel::scenario::Scenario;
 use serde_json::{Value, json};
 
 use crate::gather::{Order, gather};
-use crate::interrupt::Interrupt;
 use crate::scoreboard::{Batch, Judged};
-use crate::session::{Failure, Session};
-use crate::table::{row, table};
-use crate::terminal::err;
+use kernel::error::Error;
+use kernel::session::Session;
+use report::interrupt::Interrupt;
+use report::table::{row, table};
+use report::terminal::err;
 
 /// Seeds of each perturbed run, at most.
 const SEEDS: u64 = 4;
@@ -54,7 +55,7 @@ pub fn sensitivity(
     scenarios: &BTreeMap<String, (String, Arc<Scenario>)>,
     (batch, rows, seeds): (&Batch, &[Judged], &Range<u64>),
     (jobs, interrupt): (usize, &Interrupt),
-) -> Result<Option<Sensitivity>, Failure> {
+) -> Result<Option<Sensitivity>, Error> {
     let seeds = seeds.start..seeds.end.min(seeds.start.saturating_add(SEEDS));
     let mut steps = Vec::new();
     let mut orders = Vec::new();

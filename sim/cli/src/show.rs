@@ -9,12 +9,14 @@ use kernel::scenario::Scenario;
 use kernel::study::Study;
 
 use crate::args::Show;
-use crate::session::{Failure, Session};
-use crate::table::{row, short, table, wrapped};
-use crate::terminal::{Paint, legible, out};
+use kernel::error::Error;
+use kernel::session::Session;
+use report::table::{row, short, table, wrapped};
+use report::terminal::{Paint, out};
+use report::text::legible;
 
 /// Prints the effective scenario.
-pub fn show(session: &Session, args: &Show) -> Result<i32, Failure> {
+pub fn show(session: &Session, args: &Show) -> Result<i32, Error> {
     if session.library.study_names().contains(&args.scenario) {
         out(&cells(&session.library.study(&args.scenario)?));
         return Ok(exit::OK);

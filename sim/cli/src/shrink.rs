@@ -25,14 +25,21 @@ use kernel::scenario::Scenario;
 use kernel::shrink::{Case, Failure as Kind, Judge, Seen, waited};
 use serde_json::{Value, json};
 
-use crate::args::{Changes, Format, quoted, seed};
-use crate::interrupt::{Interrupt, lock};
-use crate::kept;
-use crate::lanes::jobs;
-use crate::report::{Page, capitals, fired};
-use crate::session::{Failure, Session, write_whole};
-use crate::table::{table, wrapped};
-use crate::terminal::{err, grouped, out, seconds};
+use crate::args::ChangeArgs;
+use crate::args::{Format, seed};
+use host::text::quoted;
+use kernel::changes::Changes;
+use kernel::error::Error;
+use kernel::files::write_atomically;
+use kernel::kept;
+use kernel::parallel::jobs;
+use kernel::parallel::locked;
+use kernel::session::Session;
+use report::interrupt::Interrupt;
+use report::run::page::{Page, capitals, fired};
+use report::table::{table, wrapped};
+use report::terminal::{err, out};
+use report::text::{grouped, seconds};
 
 /// `shrink`.
 #[derive(Clone, Debug, Args)]
@@ -43,7 +50,7 @@ pub struct Shrink {
     #[arg(long, value_parser = seed)]
     pub seed: Option<u64>,
     #[command(flatten)]
-    pub changes: Changes,
+    pub changes: ChangeArgs,
     /// Keep the smallest plan in faults/plans, where every sweep of the scenario replays it.
     #[arg(long)]
     pub keep: bool,
@@ -196,11 +203,11 @@ struct Board {
 }
 
 /// Shrinks the plan of a seed that fails.
-pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Failure> {
+pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Error> {
     let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
     let options = session.options(&scenario, args.seed, &args.changes, Trace::Ops)?;
     let begun = Instant::now();
-    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Failure::data)?;
+    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Error::data)?;
     let page = Page::new(session, &args.scenario, &scenario, &outcome);
     let page = Page { typed: args.changes.typed(), ..page };
     let kind = Kind::of(&outcome, &scenario).ok_or_else(|| sound(&outcome))?;
@@ -236,36 +243,37 @@ pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Failure> {
         cut_short: false,
         begun,
     }));
-    lock(&board).open();
+    locked(&board).open();
     let for_last = board.clone();
     interrupt.last_words(move || {
-        let _ = lock(&for_last).finish();
+        let _ = locked(&for_last).finish();
         std::process::exit(exit::INTERRUPTED);
     });
-    let mut tell = |step: &'static str, best: &Seen, runs: u64| lock(&board).take(step, best, runs);
+    let mut tell =
+        |step: &'static str, best: &Seen, runs: u64| locked(&board).take(step, best, runs);
     bench.on = &mut tell;
     let best = kernel::shrink::shrink(first, &mut bench);
     let runs = bench.runs + 1;
     let cut_short = bench.spent;
     let interrupted = interrupt.came();
-    let mut board = lock(&board);
+    let mut board = locked(&board);
     (board.best, board.runs, board.cut_short) = (best, runs, cut_short);
     board.finish()?;
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }
 
 /// A seed that does not fail was asked for.
-fn sound(outcome: &Outcome) -> Failure {
+fn sound(outcome: &Outcome) -> Error {
     let seed = outcome.seed;
     let verdict = capitals(outcome.verdict);
     let scenario = &outcome.scenario;
-    Failure::usage(format!("seed {seed} of {scenario} does not fail: {verdict}; nothing to shrink"))
+    Error::usage(format!("seed {seed} of {scenario} does not fail: {verdict}; nothing to shrink"))
 }
 
 /// What fired does not bring the failure back.
-fn lost(seed: u64) -> Failure {
+fn lost(seed: u64) -> Error {
     let text = format!("the faults that fired do not bring seed {seed} back; `verify` it");
-    Failure { code: exit::NONDETERMINISM, text }
+    Error::new(exit::NONDETERMINISM, text)
 }
 
 /// Faults and operations that are left of a seed that fails, after so long a search; nothing is told.
@@ -338,11 +346,14 @@ impl Board {
     }
 
     fn changes(&self) -> Changes {
-        Changes { plan: None, interleaving: self.best.case.weave, ..self.args.changes.clone() }
+        let mut changes = self.args.changes.0.clone();
+        changes.plan = None;
+        changes.interleaving = self.best.case.weave;
+        changes
     }
 
     /// Writes the plan and tells what it is.
-    fn finish(&mut self) -> Result<(), Failure> {
+    fn finish(&mut self) -> Result<(), Error> {
         let expect = Expect {
             check: self.kind.check.clone(),
             class: self.kind.class.word().to_string(),
@@ -355,8 +366,9 @@ impl Board {
         };
         let plan = Plan { expect: Some(expect), ..self.best.case.plan.clone() };
         let path = kept::path(&self.root, &plan, self.scratch.as_deref())?;
-        write_whole(&self.root.join(&path), &plan.artifact())?;
-        let changes = Changes { plan: Some(path.clone()), ..self.changes() };
+        write_atomically(&self.root.join(&path), &plan.artifact())?;
+        let mut changes = self.changes();
+        changes.plan = Some(path.clone());
         let again =
             format!("{} run {}{}", self.session, quoted(&self.args.scenario), changes.typed());
         if self.human() {

@@ -14,10 +14,13 @@ use kernel::run::Options;
 use kernel::world::{HostSight, Sight};
 use serde_json::{Value, json};
 
-use crate::args::{Changes, Format, seed};
-use crate::session::{Failure, Session, known};
-use crate::table::{row, table};
-use crate::terminal::{grouped, instant, out};
+use crate::args::ChangeArgs;
+use crate::args::{Format, seed};
+use kernel::error::Error;
+use kernel::session::{Session, known};
+use report::table::{row, table};
+use report::terminal::out;
+use report::text::{grouped, instant};
 
 /// `state`.
 #[derive(Debug, clap::Args)]
@@ -34,7 +37,7 @@ pub struct Args {
     #[arg(long = "host", value_name = "HOST")]
     pub hosts: Vec<String>,
     #[command(flatten)]
-    pub changes: Changes,
+    pub changes: ChangeArgs,
     /// For people or machines.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
@@ -46,16 +49,16 @@ fn moment(text: &str) -> Result<u64, String> {
 }
 
 /// Runs a seed up to the instant and prints how things stand.
-pub fn state(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn state(session: &Session, args: &Args) -> Result<i32, Error> {
     let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
     let options = session.options(&scenario, args.seed, &args.changes, Trace::Off)?;
     let seed = options.seed;
     let options = Options { look_at: Some(args.at), ..options };
-    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Failure::data)?;
+    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Error::data)?;
     let Some(mut sight) = outcome.sight else {
         let text =
             format!("the run ends at {} s, before that instant", instant(outcome.virtual_ns));
-        return Err(Failure::usage(text));
+        return Err(Error::usage(text));
     };
     for host in &args.hosts {
         known(host, sight.hosts.iter().map(|h| h.name.as_str()), "there is no host")?;

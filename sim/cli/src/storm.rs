@@ -14,10 +14,17 @@ use clap::ValueEnum;
 use host::unit::parse_duration;
 use kernel::outcome::exit;
 
-use crate::args::{Changes, CheckFlags, Format, Runner, Sweep, quoted, seed, seeds, setting};
-use crate::ledger::sum;
-use crate::session::{Failure, Session, write_whole};
-use crate::terminal::{err, out};
+use crate::args::{
+    ChangeArgs, CheckFlags, FindingsArgs, Format, Runner, Sweep, seed, seeds, setting,
+};
+use host::text::quoted;
+use kernel::changes::Changes;
+use kernel::error::Error;
+use kernel::files::relative;
+use kernel::files::write_atomically;
+use kernel::hash::short_hash;
+use kernel::session::Session;
+use report::terminal::{err, out};
 
 /// A protocol that the built-in clients speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -115,7 +122,7 @@ pub struct Args {
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<String>,
     #[command(flatten)]
-    pub findings: crate::findings::Args,
+    pub findings: FindingsArgs,
 }
 
 /// Parses `NAME=VALUE`.
@@ -137,8 +144,8 @@ fn file(text: &str) -> Result<String, String> {
 }
 
 /// Runs the storm.
-pub fn storm(session: &Session, args: &Args) -> Result<i32, Failure> {
-    programs::find(&quoted(&args.command[0])).map_err(Failure::data)?;
+pub fn storm(session: &Session, args: &Args) -> Result<i32, Error> {
+    programs::find(&quoted(&args.command[0])).map_err(Error::data)?;
     args.placeholder_notes().iter().for_each(|note| err(note));
     if args.others.is_some() && args.hosts == 1 {
         err("note: --others has no effect on one host; add --hosts\n");
@@ -154,7 +161,7 @@ pub fn storm(session: &Session, args: &Args) -> Result<i32, Failure> {
         keep: false,
         coverage: false,
         runner: args.runner.clone(),
-        changes: Changes { sets: args.sets.clone(), ..Changes::default() },
+        changes: ChangeArgs(Changes::of_sets(args.sets.clone())),
         format: args.format,
         findings: args.findings.clone(),
         is_storm: true,
@@ -169,27 +176,21 @@ pub fn storm(session: &Session, args: &Args) -> Result<i32, Failure> {
 }
 
 /// Writes the scenario and returns its path.
-fn save(session: &Session, args: &Args) -> Result<String, Failure> {
+fn save(session: &Session, args: &Args) -> Result<String, Error> {
     let text = args.scenario()?;
     let path = match &args.save {
         Some(path) => path.clone(),
         None => {
             let directory = session.state("storms");
-            std::fs::create_dir_all(&directory).map_err(|error| Failure::io(&directory, &error))?;
+            std::fs::create_dir_all(&directory).map_err(|error| Error::io(&directory, &error))?;
             // Outside a project, all storms share one directory. The hash keeps a printed command valid.
             let mark = match session.library.root() {
                 Some(_) => String::new(),
-                None => format!("-{}", &sum(text.as_bytes())[..8]),
+                None => format!("-{}", &short_hash(text.as_bytes())[..8]),
             };
             directory.join(format!("{}{mark}.toml", args.name()))
         }
     };
-    write_whole(&path, &text)?;
+    write_atomically(&path, &text)?;
     Ok(relative(&path))
-}
-
-/// As one types it from here.
-pub fn relative(path: &std::path::Path) -> String {
-    let here = std::env::current_dir().unwrap_or_default();
-    path.strip_prefix(here).unwrap_or(path).display().to_string()
 }

@@ -41,15 +41,18 @@ use kernel::outcome::exit;
 use kernel::study::advice::{Cell, Table};
 
 use crate::args::{seeds, size};
-use crate::fleet::{Fleet, News};
-use crate::interrupt::Interrupt;
-use crate::lanes::jobs;
-use crate::ledger::Foreign;
 use crate::machine::MachineArgs;
-use crate::process::Launch;
-use crate::progress::Progress;
-use crate::session::{Failure, Session, worst, writable, write_whole};
-use crate::terminal::{Paint, err, grouped, out};
+use kernel::error::{Error, worst};
+use kernel::files::{writable, write_atomically};
+use kernel::parallel::jobs;
+use kernel::result_store::Foreign;
+use kernel::session::Session;
+use kernel::worker::Launch;
+use kernel::worker::{Fleet, News};
+use report::interrupt::Interrupt;
+use report::progress::Progress;
+use report::terminal::{Paint, err, out};
+use report::text::grouped;
 
 use asked::Asked;
 pub use keep::update_results;
@@ -181,7 +184,7 @@ struct Failed {
 }
 
 /// Runs a study and prints what it came to.
-pub fn study(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn study(session: &Session, args: &Args) -> Result<i32, Error> {
     if args.update_results {
         return keep::renew(session, args);
     }
@@ -202,7 +205,7 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Failure> {
     let page = Page::new(&finished);
     for (column, svg) in page.maps() {
         let path = finished.dir.join(picture("map", column));
-        write_whole(&path, &svg)?;
+        write_atomically(&path, &svg)?;
         err(&format!("map: {}\n", path.display()));
     }
     if let Some(path) = &args.report {
@@ -223,7 +226,7 @@ pub fn answer(
     file: &Path,
     jobs: Option<u16>,
     stop: &AtomicBool,
-) -> Result<Option<Finished>, Failure> {
+) -> Result<Option<Finished>, Error> {
     let args = Args { jobs, ..Args::of(&file.display().to_string()) };
     let order = Order::new(session, &args)?;
     Order { dir: file.with_extension(""), tells: false, ..order }.run(stop)
@@ -235,7 +238,7 @@ fn picture(name: &str, column: Option<&str>) -> String {
 }
 
 impl Order {
-    fn new(session: &Session, args: &Args) -> Result<Order, Failure> {
+    fn new(session: &Session, args: &Args) -> Result<Order, Error> {
         let question = args.question.on(session, &args.machine)?;
         let asked = Asked::new(session, &question)?;
         let keys = asked.keys(session)?;
@@ -246,7 +249,7 @@ impl Order {
         Ok(Order {
             keys,
             seeds: args.seeds.clone().unwrap_or(asked.study.seeds.clone()),
-            launch: Launch { arguments, contents, patience: args.patience },
+            launch: Launch::new(session, arguments, contents, args.patience),
             jobs: jobs(args.jobs),
             dir: args.out.clone().unwrap_or(default),
             named: args.out.is_some(),
@@ -258,7 +261,7 @@ impl Order {
     }
 
     /// Runs what is missing. `None` if it was stopped.
-    fn run(self, stop: &AtomicBool) -> Result<Option<Finished>, Failure> {
+    fn run(self, stop: &AtomicBool) -> Result<Option<Finished>, Error> {
         // A folder that somebody named holds what somebody may want, unless told otherwise.
         let keep = self.named && !self.fresh;
         let foreign = if keep { Foreign::Refuse } else { Foreign::Replace };
@@ -305,7 +308,7 @@ impl Order {
         ));
         let finished = self.finish(&store);
         match finished.table.mismatch(&finished.asked.study) {
-            Some(why) => Err(Failure::data(format!("{}: {why}", finished.asked.study.name))),
+            Some(why) => Err(Error::data(format!("{}: {why}", finished.asked.study.name))),
             None => Ok(Some(finished)),
         }
     }
@@ -353,7 +356,7 @@ impl Order {
         tasks: VecDeque<Task>,
         missing: u64,
         stop: &AtomicBool,
-    ) -> Option<Failure> {
+    ) -> Option<Error> {
         let name = &self.asked.study.name;
         let seeds = self.seeds.end - self.seeds.start;
         let mut progress = Progress::runs(name, missing);
@@ -361,8 +364,12 @@ impl Order {
         let mut failed = 0;
         let begun = Instant::now();
         let mut trouble = None;
-        let fleet = Fleet { launch: self.launch.clone(), jobs: self.jobs, stop };
-        fleet.run(&Mutex::new(tasks), &mut |news| {
+        let fleet = Fleet {
+            launch: self.launch.clone(),
+            jobs: self.jobs,
+            stop: &|| stop.load(Ordering::Relaxed),
+        };
+        fleet.run(&self::tasks::Queue(Mutex::new(tasks)), &mut |news| {
             let failure = match news {
                 News::Result(row) => {
                     (done, failed) = (done + 1, failed + u64::from(!row.whole()));

@@ -15,14 +15,16 @@ use kernel::run::{Options, show};
 use kernel::scenario::Scenario;
 use kernel::scenario::sibling::{Difference, differences};
 
-use crate::args::{Format, Tour, quoted};
-use crate::interrupt::Interrupt;
-use crate::lanes::runs;
-use crate::progress::Progress;
-use crate::report::{Page, capitals};
-use crate::session::{Failure, Session};
-use crate::table::{short, table, wrapped};
-use crate::terminal::{err, out};
+use crate::args::{Format, Tour};
+use host::text::quoted;
+use kernel::error::Error;
+use kernel::parallel::runs;
+use kernel::session::Session;
+use report::interrupt::Interrupt;
+use report::progress::Progress;
+use report::run::page::{Page, capitals};
+use report::table::{short, table, wrapped};
+use report::terminal::{err, out};
 
 /// The figures of the table, where runs have them.
 const COLUMNS: [&str; 5] =
@@ -49,7 +51,7 @@ struct Seen {
 }
 
 /// Runs the storms and their cures, and prints what they came to.
-pub fn tour(session: &Session, args: &Tour) -> Result<i32, Failure> {
+pub fn tour(session: &Session, args: &Tour) -> Result<i32, Error> {
     let storms = storms(session)?;
     if storms.is_empty() {
         let folder = session.registry.home();
@@ -58,7 +60,7 @@ pub fn tour(session: &Session, args: &Tour) -> Result<i32, Failure> {
              names them",
             session.registry.program()
         );
-        return Err(Failure::usage(text));
+        return Err(Error::usage(text));
     }
     let interrupt = Interrupt::listen()?;
     interrupt.farewell(INTERRUPTED);
@@ -80,7 +82,7 @@ pub fn tour(session: &Session, args: &Tour) -> Result<i32, Failure> {
 }
 
 /// The storms in their order.
-fn storms(session: &Session) -> Result<Vec<Storm>, Failure> {
+fn storms(session: &Session) -> Result<Vec<Storm>, Error> {
     let mut storms = Vec::new();
     for name in session.library.scenario_names() {
         let ill = session.scenario(&name, &[])?;
@@ -98,7 +100,7 @@ fn run_all(
     storms: &[Storm],
     args: &Tour,
     interrupt: &Interrupt,
-) -> Result<Option<Vec<Seen>>, Failure> {
+) -> Result<Option<Vec<Seen>>, Error> {
     let scenarios = storms.iter().flat_map(|s| [Some(&s.ill), s.cure.as_ref()]).flatten();
     let wanted: Vec<_> = scenarios
         .enumerate()
@@ -109,7 +111,12 @@ fn run_all(
         })
         .collect();
     let progress = Progress::of("tour", wanted.len() as u64, "runs");
-    let done = runs(session, progress, &wanted, interrupt)?;
+    let mut progress = progress;
+    let done = runs(session, &wanted, &|| interrupt.is_stopped(), &mut |done, failed| {
+        progress.tick(done, failed)
+    });
+    progress.clear();
+    let done = done?;
     if done.len() < wanted.len() {
         return Ok(None);
     }

@@ -24,13 +24,16 @@ use std::time::{Duration, Instant};
 use kernel::outcome::exit;
 
 use crate::args::{Format, seeds, setting};
-use crate::interrupt::Interrupt;
-use crate::ledger::{lock, sum};
 use crate::machine::MachineArgs;
 use crate::machine::load::{Load, has_node, time_within};
-use crate::progress::{Progress, meanwhile};
-use crate::session::{Failure, Session, writable};
-use crate::terminal::{Paint, err, out};
+use kernel::error::Error;
+use kernel::files::writable;
+use kernel::hash::short_hash;
+use kernel::result_store::lock;
+use kernel::session::Session;
+use report::interrupt::Interrupt;
+use report::progress::{Progress, meanwhile};
+use report::terminal::{Paint, err, out};
 
 use case::Case;
 use page::Page;
@@ -81,22 +84,22 @@ pub struct Args {
 }
 
 /// Searches, and prints what it came to.
-pub fn tune(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn tune(session: &Session, args: &Args) -> Result<i32, Error> {
     has_node(session)?;
     args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
     let today = args.system.today(&args.now)?;
     let machine = args.machine.constants(session)?;
     let case =
         Case { system: args.system, machine, load: args.load, survive: args.survive.clone() };
-    case.check().map_err(Failure::usage)?;
+    case.check().map_err(Error::usage)?;
     if args.seeds.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
-        return Err(Failure::usage("--seeds: 100000 at most"));
+        return Err(Error::usage("--seeds: 100000 at most"));
     }
     // Today's settings are one more cell: runs that were kept under others still count.
-    let files = sum(format!("{:?}", case.files()).as_bytes());
+    let files = short_hash(format!("{:?}", case.files()).as_bytes());
     let name = format!("{}-{}", args.system.word, &files[..8]);
     let dir = args.out.clone().unwrap_or_else(|| session.state("tune")).join(name);
-    std::fs::create_dir_all(&dir).map_err(|why| Failure::io(&dir, &why))?;
+    std::fs::create_dir_all(&dir).map_err(|why| Error::io(&dir, &why))?;
     let _alone = lock(&dir)?;
     let interrupt = Interrupt::listen()?;
     interrupt.farewell("interrupted; type it again to go on\n");
@@ -129,7 +132,7 @@ fn refine(
     (case, today): (&Case, Timing),
     dir: &Path,
     interrupt: &Interrupt,
-) -> Result<Option<Answer>, Failure> {
+) -> Result<Option<Answer>, Error> {
     let rounds =
         args.seeds.clone().map_or_else(|| ROUNDS.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
     let begun = Instant::now();

@@ -22,19 +22,21 @@ use kernel::outcome::{Examined, exit};
 use kernel::run::Options;
 use kernel::scenario::Scenario;
 
-use crate::args::{Changes, UpdateResults as Args};
+use crate::args::UpdateResults as Args;
 use crate::delta::delta;
 use crate::document;
 use crate::gather::{Order, gather};
 use crate::index::index;
-use crate::interrupt::Interrupt;
-use crate::lanes::{each, jobs};
-use crate::progress::Progress;
-use crate::report::{Digest, Figures, Page};
 use crate::run::check_columns;
-use crate::session::{Failure, Session, known, write_whole};
-use crate::summary::Summary;
-use crate::terminal::{Paint, err, out};
+use kernel::error::Error;
+use kernel::files::write_atomically;
+use kernel::parallel::{each, jobs};
+use kernel::session::{Session, known};
+use report::interrupt::Interrupt;
+use report::progress::Progress;
+use report::run::page::{Digest, Figures, Page};
+use report::sweep::Summary;
+use report::terminal::{Paint, err, out};
 
 /// The seed whose page is kept, and which the tour shows.
 pub const SEED: u64 = 7;
@@ -59,7 +61,7 @@ struct Files {
 }
 
 impl Files {
-    fn put(&mut self, dir: &Path, file: String, text: &str, args: &Args) -> Result<(), Failure> {
+    fn put(&mut self, dir: &Path, file: String, text: &str, args: &Args) -> Result<(), Error> {
         self.differing += usize::from(put(&dir.join(&file), &file, text, args)?);
         self.names.insert(file);
         Ok(())
@@ -67,11 +69,11 @@ impl Files {
 }
 
 /// Writes or compares all results.
-pub fn update_results(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn update_results(session: &Session, args: &Args) -> Result<i32, Error> {
     let Some(dir) = session.library.results() else {
-        return Err(Failure::usage("update-results works in the project's folder"));
+        return Err(Error::usage("update-results works in the project's folder"));
     };
-    fs::create_dir_all(&dir).map_err(|e| Failure::io(&dir, &e))?;
+    fs::create_dir_all(&dir).map_err(|e| Error::io(&dir, &e))?;
     let all = session.library.scenario_names();
     let all: Vec<_> =
         all.iter().map(|name| session.scenario(name, &[])).collect::<Result<_, _>>()?;
@@ -124,7 +126,7 @@ fn scenarios(
     dir: &Path,
     interrupt: &Interrupt,
     files: &mut Files,
-) -> Result<bool, Failure> {
+) -> Result<bool, Error> {
     let stop = interrupt.stop();
     let mut trouble = None;
     let mut progress = Progress::of("update-results", told.len() as u64, "pages");
@@ -141,7 +143,7 @@ fn scenarios(
         }
         files.put(dir, format!("{}.txt", scenario.name), &text, args)?;
         progress.tick(files.names.len() as u64, 0);
-        Ok::<_, Failure>(())
+        Ok::<_, Error>(())
     };
     let workers = (jobs(None) / told.len().max(1)).max(1);
     let make = |i: usize| result(session, told[i], workers, interrupt);
@@ -159,25 +161,25 @@ fn scenarios(
 }
 
 /// Writes a result, or says how it differs. True if it was not what is there.
-pub fn put(path: &Path, file: &str, text: &str, args: &Args) -> Result<bool, Failure> {
+pub fn put(path: &Path, file: &str, text: &str, args: &Args) -> Result<bool, Error> {
     let before = match fs::read_to_string(path) {
         Ok(before) => before,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-        Err(error) => return Err(Failure::io(path, &error)),
+        Err(error) => return Err(Error::io(path, &error)),
     };
     let Some(difference) = delta(&before, text) else { return Ok(false) };
     if args.check {
         out(&format!("results/{file} differs (- committed, + generated)\n{difference}\n"));
     } else {
-        write_whole(path, text)?;
+        write_atomically(path, text)?;
         out(&format!("results/{file} written\n"));
     }
     Ok(true)
 }
 
 /// Results that nothing generates any more.
-fn orphans(dir: &Path, names: &BTreeSet<String>) -> Result<usize, Failure> {
-    let entries = fs::read_dir(dir).map_err(|e| Failure::io(dir, &e))?;
+fn orphans(dir: &Path, names: &BTreeSet<String>) -> Result<usize, Error> {
+    let entries = fs::read_dir(dir).map_err(|e| Error::io(dir, &e))?;
     let files = entries.filter_map(|e| e.ok()?.file_name().into_string().ok());
     let mut orphans: Vec<String> = files
         .filter(|f| f.ends_with(".txt") || f.ends_with(".md"))
@@ -196,11 +198,11 @@ fn result(
     scenario: &Arc<Scenario>,
     workers: usize,
     interrupt: &Interrupt,
-) -> Result<Option<Made>, Failure> {
+) -> Result<Option<Made>, Error> {
     let run = |scenario: &Arc<Scenario>, trace: Trace| {
         let options = Options { trace, ..Options::seed(SEED) };
         kernel::run::examine(scenario, session.registry, &options, Default::default())
-            .map_err(Failure::data)
+            .map_err(Error::data)
     };
     let cure = session.cure(scenario)?;
     let (outcome, cure) = std::thread::scope(|scope| {
@@ -220,22 +222,11 @@ fn result(
         ..Page::new(session, &scenario.name, scenario, &outcome)
     };
     let order = Order::new(session, &scenario.name, Vec::new(), seeds(scenario))?;
-    let runs = gather(session, &scenario.name, &[order], workers, interrupt)?;
-    let Some(tally) = runs.and_then(|mut runs| Some(runs.pop()?.tally)) else { return Ok(None) };
-    let code = tally.exit_code(scenario);
-    let summary = Summary {
-        kept: String::new(),
-        asked: &scenario.name,
-        program: session.registry.program(),
-        scenario,
-        changes: &Changes::default(),
-        seeds: seeds(scenario).into(),
-        tally: &tally,
-        notes: &[],
-        code,
-        origin: None,
-        warning: None,
-    };
+    let runs = gather(session, &scenario.name, std::slice::from_ref(&order), workers, interrupt)?;
+    let Some(runs) = runs.and_then(|mut runs| runs.pop()) else { return Ok(None) };
+    let result = order.summary(session, runs)?;
+    let code = result.exit_code();
+    let summary = Summary(&result);
     let Range { start, end } = seeds(scenario);
     let text = format!(
         "Generated by `{} update-results`; never edited.\n\n{}\n{}   seeds {start}..{end}\n\n{}",

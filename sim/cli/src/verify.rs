@@ -19,11 +19,14 @@ use kernel::scenario::Scenario;
 use kernel::verify::{Print, compare, part};
 use serde_json::json;
 
-use crate::args::{Format, Verify, quoted};
+use crate::args::{Format, Verify};
 use crate::diff;
-use crate::session::{Failure, Session, worst};
-use crate::terminal::{Paint, grouped, out};
 use crate::witness::{PERTURB, Testimony, read};
+use host::text::quoted;
+use kernel::error::{Error, worst};
+use kernel::session::Session;
+use report::terminal::{Paint, out};
+use report::text::grouped;
 
 struct Case<'a> {
     session: &'a Session,
@@ -33,7 +36,7 @@ struct Case<'a> {
 }
 
 /// Verifies every seed and prints a line for each.
-pub fn verify(session: &Session, args: &Verify) -> Result<i32, Failure> {
+pub fn verify(session: &Session, args: &Verify) -> Result<i32, Error> {
     let seeds: Box<dyn Iterator<Item = Option<u64>>> = match args.seeds.clone() {
         Some(seeds) => Box::new(seeds.map(Some)),
         None => Box::new(std::iter::once(args.seed)),
@@ -59,7 +62,7 @@ const UNSEEDED_TOKIO: &str = if cfg!(tokio_unstable) {
 
 impl Case<'_> {
     /// The first run, and how another differs from it.
-    fn compare(&self) -> Result<(Outcome, Option<String>), Failure> {
+    fn compare(&self) -> Result<(Outcome, Option<String>), Error> {
         let child = self.child(&(0..0))?;
         let first = self.here(&(0..0))?;
         let second = self.here(&(0..0))?;
@@ -86,15 +89,14 @@ impl Case<'_> {
         format!("hash state: the canaries of two runs in one process differ, {part}\n")
     }
 
-    fn here(&self, window: &Range<u64>) -> Result<Outcome, Failure> {
+    fn here(&self, window: &Range<u64>) -> Result<Outcome, Error> {
         let options = Options { window: window.clone(), ..self.options.clone() };
-        kernel::run::run(&self.scenario, self.session.registry, &options).map_err(Failure::data)
+        kernel::run::run(&self.scenario, self.session.registry, &options).map_err(Error::data)
     }
 
-    fn child(&self, window: &Range<u64>) -> Result<Child, Failure> {
+    fn child(&self, window: &Range<u64>) -> Result<Child, Error> {
         let program = std::env::current_exe();
-        let io =
-            |e: std::io::Error| Failure { code: exit::IO, text: format!("child process: {e}") };
+        let io = |e: std::io::Error| Error::new(exit::IO, format!("child process: {e}"));
         let mut command = Command::new(program.map_err(io)?);
         command.args(["witness", &self.args.scenario, "--seed", &self.options.seed.to_string()]);
         if !window.is_empty() {
@@ -142,8 +144,8 @@ impl Case<'_> {
     }
 }
 
-fn testimony(mut child: Child) -> Result<Testimony, Failure> {
-    let failure = |text: String| Failure { code: exit::LIMIT, text };
+fn testimony(mut child: Child) -> Result<Testimony, Error> {
+    let failure = |text: String| Error::new(exit::LIMIT, text);
     let mut text = String::new();
     let read_all = child.stdout.take().expect("piped").read_to_string(&mut text);
     let status = child.wait().map_err(|e| failure(format!("child process: {e}")))?;

@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 
 use crate::args::Witness;
 use crate::diff;
-use crate::session::{Failure, Session};
-use crate::terminal::out;
+use kernel::error::Error;
+use kernel::session::Session;
+use report::terminal::out;
 
 /// Set in the child's environment: a run that reads the environment is a run that differs.
 pub const PERTURB: &str = "WAVETANK_PERTURB";
@@ -28,17 +29,17 @@ pub struct Testimony {
 }
 
 /// Runs the seed in perturbed surroundings and prints what it left.
-pub fn witness(session: &Session, args: &Witness) -> Result<i32, Failure> {
+pub fn witness(session: &Session, args: &Witness) -> Result<i32, Error> {
     let heap = disturbed_heap(args.seed);
     let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
     let options = session.options(&scenario, Some(args.seed), &args.changes, Trace::Off)?;
     for other in [args.seed ^ 0x5555, args.seed.wrapping_add(1)] {
         let before = Options { seed: other, perturbed: true, ..options.clone() };
-        kernel::run::run(&scenario, session.registry, &before).map_err(Failure::data)?;
+        kernel::run::run(&scenario, session.registry, &before).map_err(Error::data)?;
     }
     let window = args.window.clone().unwrap_or(0..0);
     let options = Options { perturbed: true, other_wall: !scenario.dated, window, ..options };
-    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Failure::data)?;
+    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Error::data)?;
     drop(heap);
     out(&format!("{}\n", testimony(&outcome)));
     Ok(exit::OK)

@@ -1,10 +1,13 @@
-//! The kernel: what is done with many seeds. A failing plan is made smaller (`shrink`), the instant that
-//! decided it is found (`cause`), rare states are searched from where they were reached (`branch`), two runs
-//! of a seed are compared (`verify`), a question is asked of many settings (`study`), and figures of
-//! documents are held against ours (`claims`). `library` finds the words.
+//! Everything that takes more than one run. Nothing here prints: results are typed, and the crate `report`
+//! renders them.
 //!
-//! What runs one seed is the crate `seed`; its modules are here too, so whoever adds a node, a load, a fault
-//! or a check needs this crate alone. Left out: printing, and workers; they are the command line's.
+//! Start at [`sweep`], which runs a scenario under many seeds, and [`session`], which finds scenarios by
+//! name. [`shrink`] makes a failing plan smaller, [`cause`] finds the instant that decided a failure,
+//! [`branch`] explores from a rare state, [`verify`] compares two runs of a seed, and [`study`] runs the same
+//! seeds under many settings.
+//!
+//! The crate `seed` runs one seed. Its modules are re-exported here, so a program that adds a node, workload,
+//! fault or check needs only this crate.
 
 pub use seed::{
     Time, check, digest, doc, draw, event, evidence, fault, history, model, observe, outcome, plan,
@@ -20,8 +23,24 @@ pub mod world {
 
 pub mod branch;
 pub mod cause;
+pub mod changes;
 pub mod claims;
+pub mod error;
+pub mod files;
+pub mod hash;
+pub mod json;
+pub mod kept;
 pub mod library;
+pub mod origin;
+pub mod parallel;
+pub mod replay;
+pub mod result;
+pub mod result_store;
+pub mod seeds;
+pub mod session;
 pub mod shrink;
 pub mod study;
+pub mod sweep;
+pub mod text;
 pub mod verify;
+pub mod worker;

@@ -4,7 +4,7 @@
 //!
 //! Evidence is derived from events that are already in the digest, so it is not part of the digest.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::Time;
 
@@ -77,7 +77,7 @@ pub struct Count {
 }
 
 /// A mistake in the test. It fails a sweep even if only one seed has it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Mistake {
     /// Which part of the test is wrong.
@@ -87,7 +87,7 @@ pub struct Mistake {
 }
 
 /// The kinds of mistakes. If a run has several, the first in this list is reported.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum MistakeKind {
@@ -101,7 +101,7 @@ pub enum MistakeKind {
 }
 
 /// A client operation that takes part in a violation.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Operation {
     /// The client's host.

@@ -2,7 +2,7 @@
 //! The JSON object holds every measure, whatever columns a scenario prints. The exit code is a function of
 //! verdict and class, which are closed lists (`verdict`).
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::Time;
@@ -14,7 +14,7 @@ pub use crate::verdict::{Class, Excuse, Line, Verdict, Violation, Why, exit};
 use crate::world::Sight;
 
 /// What became of one kind of fault.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultTally {
     /// Its word.
     pub kind: String,
@@ -27,7 +27,7 @@ pub struct FaultTally {
 }
 
 /// A line of the plan that did nothing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Idle {
     /// The fault's word.
     pub kind: String,
@@ -43,7 +43,7 @@ pub struct Idle {
 }
 
 /// Whether a symptom was there.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SymptomSeen {
     /// As the scenario writes it.
     pub symptom: String,
@@ -184,17 +184,4 @@ pub struct Examined {
     pub outcome: Outcome,
     /// What the verdict rests on.
     pub evidence: Evidence,
-}
-
-impl Examined {
-    /// The documented JSON object of the run; `cure` is the outcome of the scenario's cure.
-    pub fn json(&self, cure: Option<&Outcome>) -> Value {
-        let mut object = self.outcome.json(cure);
-        object["checked"] = json!(self.evidence.counts);
-        object["not_exercised"] = json!(self.evidence.not_exercised);
-        object["undecided"] = json!(self.outcome.undecided);
-        object["mistake"] = json!(self.evidence.mistake);
-        object["operations"] = json!(self.evidence.operations);
-        object
-    }
 }

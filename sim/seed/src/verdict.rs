@@ -3,7 +3,7 @@
 //! these. Left out: how one follows from the other, which is `run`'s and `outcome`'s.
 
 use host::Weight;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::Time;
 
@@ -92,6 +92,14 @@ macro_rules! written_as_words {
             fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
                 to.serialize_str(self.word())
             }
+        }
+
+        impl<'de> Deserialize<'de> for $kind {
+            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<$kind, D::Error> {
+                let word = String::deserialize(from)?;
+                let known = $kind::ALL.iter().copied().find(|known| known.word() == word);
+                known.ok_or_else(|| de::Error::custom(format!("unknown word `{word}`")))
+            }
         })+
     };
 }
@@ -128,7 +136,7 @@ pub mod exit {
 }
 
 /// A violated claim.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
     /// The check's word, or `kernel` for the machinery's own verdicts.
     pub check: String,
@@ -141,7 +149,7 @@ pub struct Violation {
 }
 
 /// Something that a check let pass although it is not as promised, for faults account for it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Excuse {
     /// The check's word.
     pub check: String,

@@ -1,17 +1,17 @@
-//! The options that change a run besides its seed, which `run`, `sweep`, `shrink` and others share. Reports
-//! print them in the commands that reproduce a run, and worker processes receive them as arguments, so they
-//! can be turned back into text.
+//! The flags that change a run besides its seed, which `run`, `sweep`, `shrink` and others share.
 
+use std::ops::Deref;
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use kernel::branch::Branch;
+use kernel::changes::Changes;
 
-use super::{quoted, setting};
+use super::setting;
 
 /// What changes a run besides its seed.
 #[derive(Clone, Debug, Default, Args)]
-pub struct Changes {
+struct ChangeFlags {
     /// Another value for a key that `show` prints, or its last part if unambiguous; several may follow.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
     pub sets: Vec<(String, String)>,
@@ -67,61 +67,54 @@ impl CheckFlags {
     }
 }
 
-impl Changes {
-    /// Rewrites the shorthands as `--set` and `--mute`, which is all that commands look at.
-    pub fn expand_shorthands(&mut self) {
-        let checks = std::mem::take(&mut self.checks);
-        for (key, value) in checks.settings() {
-            self.sets.extend(value.map(|value| (format!("check.{key}"), value)));
-        }
-        self.mute.extend(checks.allow_stale_reads.then(|| "linearizable".to_string()));
-    }
+/// The [`Changes`] that the flags stand for, with the settings of `--plan` applied.
+#[derive(Clone, Debug, Default)]
+pub struct ChangeArgs(pub Changes);
 
-    /// As they are typed, with a leading space before each.
-    pub fn typed(&self) -> String {
-        self.arguments().iter().map(|a| format!(" {}", quoted(a))).collect()
-    }
-
-    /// As a child process receives them.
-    pub fn arguments(&self) -> Vec<String> {
-        let mut out = Vec::new();
-        let mut add = |name: &str, value: String| out.extend([name.to_string(), value]);
-        for (key, value) in &self.sets {
-            add("--set", format!("{key}={value}"));
+impl From<ChangeFlags> for ChangeArgs {
+    fn from(flags: ChangeFlags) -> ChangeArgs {
+        let mut changes = Changes::default();
+        changes.sets = flags.sets;
+        changes.plan = flags.plan;
+        changes.faults_only = flags.faults_only;
+        changes.plants = flags.plants;
+        changes.mute = flags.mute;
+        changes.interleaving = flags.interleaving;
+        changes.branch = flags.branch;
+        for (key, value) in flags.checks.settings() {
+            changes.sets.extend(value.map(|value| (format!("check.{key}"), value)));
         }
-        if let Some(plan) = &self.plan {
-            add("--plan", plan.display().to_string());
-        }
-        for plant in &self.plants {
-            add("--plant", plant.clone());
-        }
-        for check in &self.mute {
-            add("--mute", check.clone());
-        }
-        if self.interleaving != 0 {
-            add("--interleaving", self.interleaving.to_string());
-        }
-        if let Some(branch) = self.branch {
-            add("--branch", branch.to_string());
-        }
-        out.extend((self.faults_only && self.plan.is_some()).then(|| "--faults-only".to_string()));
-        out
+        changes.mute.extend(flags.checks.allow_stale_reads.then(|| "linearizable".to_string()));
+        changes.apply_plan();
+        ChangeArgs(changes)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl Deref for ChangeArgs {
+    type Target = Changes;
 
-    #[test]
-    fn what_is_printed_can_be_pasted() {
-        let changes = Changes {
-            sets: vec![("election_timeout".into(), "1 s..2 s".into())],
-            plants: vec!["vote_before_fsync".into()],
-            interleaving: 3,
-            ..Changes::default()
-        };
-        let typed = " --set 'election_timeout=1 s..2 s' --plant vote_before_fsync --interleaving 3";
-        assert_eq!(changes.typed(), typed);
+    fn deref(&self) -> &Changes {
+        &self.0
+    }
+}
+
+impl Args for ChangeArgs {
+    fn augment_args(command: Command) -> Command {
+        ChangeFlags::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        ChangeFlags::augment_args_for_update(command)
+    }
+}
+
+impl FromArgMatches for ChangeArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<ChangeArgs, clap::Error> {
+        ChangeFlags::from_arg_matches(matches).map(ChangeArgs::from)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = ChangeArgs::from_arg_matches(matches)?;
+        Ok(())
     }
 }

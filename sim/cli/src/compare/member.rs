@@ -14,7 +14,8 @@ use kernel::draw::Draws;
 use kernel::outcome::exit;
 
 use super::script::FILE;
-use crate::session::{Failure, Session};
+use kernel::error::Error;
+use kernel::session::Session;
 
 /// `real-member`.
 #[derive(Debug, clap::Args)]
@@ -52,13 +53,13 @@ fn tell(event: &dyn Event) {
 }
 
 /// Runs until it is killed.
-pub fn real_member(session: &Session, args: &MemberArgs) -> Result<i32, Failure> {
+pub fn real_member(session: &Session, args: &MemberArgs) -> Result<i32, Error> {
     end_with_parent();
     let scenario = session.scenario(&args.dir.join(FILE).to_string_lossy(), &[])?;
-    let boot = scenario.boot(session.registry, &Draws::new(0)).map_err(Failure::data)?;
+    let boot = scenario.boot(session.registry, &Draws::new(0)).map_err(Error::data)?;
     let name = format!("n{}", args.me);
     let folder = args.dir.join(&name);
-    let failed = |why| Failure::io(&folder, &why);
+    let failed = |why| Error::io(&folder, &why);
     let machine = Machine::builder(&name, folder.clone())
         .hears(tell)
         .slower_syncs(args.syncs)

@@ -11,8 +11,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use crate::probe::free_addresses;
-use crate::session::Failure;
-use crate::terminal::err;
+use kernel::error::Error;
+use report::terminal::err;
 
 /// Addresses within the namespaces begin so.
 const NET: &str = "10.77.0";
@@ -28,7 +28,7 @@ pub enum Links {
 
 impl Links {
     /// Those that were asked for, or the best that can be had.
-    pub fn choose(asked: Option<Links>) -> Result<Links, Failure> {
+    pub fn choose(asked: Option<Links>) -> Result<Links, Error> {
         if asked == Some(Links::Loopback) {
             return Ok(Links::Loopback);
         }
@@ -36,7 +36,7 @@ impl Links {
                       nsenter --target $$ --net true";
         match (done(Links::Namespaces.apart("sh").args(["-c", script])), asked) {
             (Ok(()), _) => Ok(Links::Namespaces),
-            (Err(why), Some(_)) => Err(Failure::io(Path::new("--links namespaces"), &why)),
+            (Err(why), Some(_)) => Err(Error::io(Path::new("--links namespaces"), &why)),
             (Err(why), None) => {
                 err(&format!(
                     "members talk over loopback, for there are no network namespaces: {why}\n"

@@ -11,14 +11,14 @@ use serde_json::{Map, Value, json};
 use super::Args;
 use super::network::Links;
 use super::script::{Change, FIGURES, Run};
-use crate::html::Tone;
-use crate::layout::{Layout, MISSED, Part};
 use crate::machine::about;
 use crate::machine::constants::Constants;
 use crate::machine::load::Load;
-use crate::table::row;
 use crate::tune::systems::{STORE, Timing};
-use crate::words::head;
+use report::glossary::head;
+use report::html::Tone;
+use report::layout::{Layout, MISSED, Part};
+use report::table::row;
 
 /// The aims.
 const SPREADS: f64 = 1.5;

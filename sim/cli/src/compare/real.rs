@@ -31,9 +31,10 @@ use super::relay::relay;
 use super::script::{Change, FILE, Run, Script};
 use crate::machine::shape::{HALF, P99};
 use crate::probe::samples::Samples;
-use crate::progress::meanwhile;
-use crate::session::{Failure, Session};
-use crate::terminal::out;
+use kernel::error::Error;
+use kernel::session::Session;
+use report::progress::meanwhile;
+use report::terminal::out;
 
 /// `real-run`.
 #[derive(Debug, clap::Args)]
@@ -51,8 +52,8 @@ pub struct RunArgs {
 
 impl RunArgs {
     /// Has it run by another process. That and all its members have ended when this returns.
-    pub fn in_a_process(&self, stop: &AtomicBool) -> Result<Run, Failure> {
-        let failed = |why| Failure::io(Path::new("a real run"), &why);
+    pub fn in_a_process(&self, stop: &AtomicBool) -> Result<Run, Error> {
+        let failed = |why| Error::io(Path::new("a real run"), &why);
         let mut command = self.between.apart(std::env::current_exe().map_err(failed)?);
         let Script { steady, election, kills } = self.script;
         let Change { syncs, links } = self.change;
@@ -126,14 +127,13 @@ fn hear_client(event: &dyn Event) {
 }
 
 /// Runs, and prints its figures.
-pub fn real_run(session: &Session, args: &RunArgs) -> Result<i32, Failure> {
+pub fn real_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     end_with_parent();
     // Each client is a machine, with descriptors of its own.
     let most = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most });
     let scenario = session.scenario(&args.dir.join(FILE).to_string_lossy(), &[])?;
-    let figures =
-        run(args, &scenario).map_err(|why| Failure { code: exit::IO, text: why.to_string() })?;
+    let figures = run(args, &scenario).map_err(|why| Error::new(exit::IO, why.to_string()))?;
     out(&format!("{}\n", serde_json::json!(figures)));
     Ok(exit::OK)
 }

@@ -14,8 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::constants::Constants;
 use crate::machine::load::{Clients, Load};
-use crate::session::{Failure, Session};
 use crate::tune::systems::{System, Timing};
+use kernel::error::Error;
+use kernel::session::Session;
 
 /// The scenario's file.
 pub const FILE: &str = "compared.toml";
@@ -139,25 +140,25 @@ snapshot_every = 1000000000
     }
 
     /// What a seed of the scenario in this folder comes to.
-    pub fn simulate(&self, session: &Session, dir: &Path, seed: u64) -> Result<Run, Failure> {
+    pub fn simulate(&self, session: &Session, dir: &Path, seed: u64) -> Result<Run, Error> {
         let run = |duration: Duration| {
             let sets = [("duration".to_string(), show(duration))];
             let scenario = session.scenario(&dir.join(FILE).to_string_lossy(), &sets)?;
             let outcome = kernel::run::run(&scenario, session.registry, &Options::seed(seed));
-            let outcome = outcome.map_err(|why| Failure::unrun("compare", why))?;
+            let outcome = outcome.map_err(|why| Error::unrun("compare", why))?;
             let text =
                 format!("seed {seed} of the simulation ends as `{}`", outcome.verdict.word());
             if outcome.exit_code() == 0 {
                 Ok(outcome)
             } else {
-                Err(Failure { code: outcome.exit_code(), text })
+                Err(Error::new(outcome.exit_code(), text))
             }
         };
         let steady = run(self.steady)?;
         let whole = run(self.duration())?;
         let of = |outcome: &Outcome, word: &str| {
             let number = outcome.measure(word).map(|measure| measure.number());
-            number.ok_or_else(|| Failure::data(format!("seed {seed} has not measured {word}")))
+            number.ok_or_else(|| Error::data(format!("seed {seed} has not measured {word}")))
         };
         let figures = [
             of(&steady, "write_p50")?,

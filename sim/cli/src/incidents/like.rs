@@ -12,7 +12,7 @@ use kernel::registry::Registry;
 use kernel::scenario::{Compare, Symptom};
 use serde_json::Value;
 
-use crate::session::{Failure, join};
+use kernel::error::{Error, join};
 
 /// What was seen.
 #[derive(Default)]
@@ -23,20 +23,19 @@ pub struct Seen {
 }
 
 /// Reads either form.
-pub fn read(path: &Path, registry: &Registry) -> Result<Seen, Failure> {
+pub fn read(path: &Path, registry: &Registry) -> Result<Seen, Error> {
     let name = path.display().to_string();
     let text = text::read(path)?;
     let seen = match text.trim_start().starts_with('{') {
         true => {
             let run = serde_json::Deserializer::from_str(&text).into_iter().next();
-            let run =
-                run.transpose().map_err(|e| Failure::data(format!("{name}: not JSON: {e}")))?;
+            let run = run.transpose().map_err(|e| Error::data(format!("{name}: not JSON: {e}")))?;
             of_run(&run.unwrap_or_default(), registry)
         }
-        false => of_lines(&name, &text, registry).map_err(|all| Failure::data(join(&all)))?,
+        false => of_lines(&name, &text, registry).map_err(|all| Error::data(join(&all)))?,
     };
     if seen.measures.is_empty() && seen.violated.is_empty() {
-        return Err(Failure::data(format!(
+        return Err(Error::data(format!(
             "{name}: no measure; write for example no_ack_max = \"40s\""
         )));
     }

@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::source::{LINE, Line};
 use super::tally::Tally;
-use crate::session::Failure;
-use crate::terminal::err;
+use kernel::error::Error;
+use report::terminal::err;
 
 /// The bytes of lines that are held until the dialect is known.
 const HELD: usize = 16 << 20;
@@ -47,7 +47,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Takes the next line.
-    pub(super) fn line(&mut self, line: Line) -> Result<(), Failure> {
+    pub(super) fn line(&mut self, line: Line) -> Result<(), Error> {
         if self.dialect.is_some() {
             return self.take(&line);
         }
@@ -62,7 +62,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Takes a last line that may be half written, if it cannot be mistaken for a whole one.
-    pub(super) fn half(&mut self, line: Vec<u8>) -> Result<(), Failure> {
+    pub(super) fn half(&mut self, line: Vec<u8>) -> Result<(), Error> {
         let text = String::from_utf8_lossy(&line);
         match self.dialect.or_else(|| self.sniffer.line(&text)) {
             Some(Dialect::Jsonl) if serde_json::from_str::<Value>(&text).is_ok() => {
@@ -77,13 +77,13 @@ impl<'a> Reading<'a> {
         }
     }
 
-    fn begin(&mut self, dialect: Dialect) -> Result<(), Failure> {
+    fn begin(&mut self, dialect: Dialect) -> Result<(), Error> {
         self.dialect = Some(dialect);
         self.recording = (dialect != Dialect::Jsonl).then(|| Recording::new(dialect));
         std::mem::take(&mut self.held).iter().try_for_each(|line| self.take(line))
     }
 
-    fn take(&mut self, line: &Line) -> Result<(), Failure> {
+    fn take(&mut self, line: &Line) -> Result<(), Error> {
         self.number += 1;
         let place =
             |why: &str| format!("{}:{}: {}", self.name, self.number, recorded::tame(why, 1_000));
@@ -95,7 +95,7 @@ impl<'a> Reading<'a> {
                 }
                 _ => text(line).and_then(|text| recording.line(text)),
             };
-            return taken.map_err(|why| Failure::data(place(&why)));
+            return taken.map_err(|why| Error::data(place(&why)));
         }
         match parsed(line, self.options) {
             Ok(None) => return Ok(()),
@@ -108,7 +108,7 @@ impl<'a> Reading<'a> {
                 let text =
                     "a history that goes on over several lines; a line must hold a whole one, as";
                 let write = "`jq -c .`, or `jq -c '.[]'` for a list, writes them";
-                return Err(Failure::data(place(&format!("{text} {write}"))));
+                return Err(Error::data(place(&format!("{text} {write}"))));
             }
             Err(why) => {
                 self.tally.bad += 1;
@@ -126,7 +126,7 @@ impl<'a> Reading<'a> {
 
     /// Whether something is violated whatever follows. Unless there is `leisure`, a history is looked at
     /// only if it has grown by much.
-    pub(super) fn violated(&mut self, leisure: bool) -> Result<bool, Failure> {
+    pub(super) fn violated(&mut self, leisure: bool) -> Result<bool, Error> {
         if let Some(recording) = self.recording.as_mut().filter(|so_far| leisure || so_far.due()) {
             let report = recording.watch(self.options);
             if let Some(report) = report.map_err(|why| self.bad(&why))? {
@@ -137,7 +137,7 @@ impl<'a> Reading<'a> {
     }
 
     /// There are no more lines; if the file is to be `whole`, none may be missing.
-    pub(super) fn end(mut self, whole: bool) -> Result<(), Failure> {
+    pub(super) fn end(mut self, whole: bool) -> Result<(), Error> {
         if self.dialect.is_none() {
             self.begin(Dialect::Jsonl)?;
         }
@@ -160,8 +160,8 @@ impl<'a> Reading<'a> {
         }
     }
 
-    fn bad(&self, why: &str) -> Failure {
-        Failure::data(format!("{}: {why}", self.name))
+    fn bad(&self, why: &str) -> Error {
+        Error::data(format!("{}: {why}", self.name))
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use flate2::bufread::MultiGzDecoder;
 use host::text;
 
-use crate::session::Failure;
+use kernel::error::Error;
 
 /// The longest line, in bytes.
 pub(super) const LINE: u64 = 256 << 20;
@@ -25,13 +25,13 @@ pub(super) type Line = Option<Vec<u8>>;
 pub(super) fn lines(
     path: &Path,
     idle: Option<Duration>,
-) -> Result<impl Iterator<Item = Result<Line, Failure>>, Failure> {
+) -> Result<impl Iterator<Item = Result<Line, Error>>, Error> {
     let failure = |error: io::Error| match error.kind() {
         // So gzip complains.
         ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => {
-            Failure::data(format!("{}: {error}", path.display()))
+            Error::data(format!("{}: {error}", path.display()))
         }
-        _ => Failure::input(path, &error),
+        _ => Error::input(path, &error),
     };
     let mut text = open(path, idle).map_err(failure)?;
     Ok(std::iter::from_fn(move || next(&mut text).map_err(failure).transpose()))

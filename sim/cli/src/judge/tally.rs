@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::told::{answer, plain, reported, shown, told, violated};
 use crate::args::Format;
-use crate::table::{row, table};
-use crate::terminal::{Paint, out};
+use report::table::{row, table};
+use report::terminal::{Paint, out};
 
 /// Accounts that are printed, and notes.
 const ACCOUNTS: usize = 20;

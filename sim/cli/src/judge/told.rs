@@ -6,8 +6,8 @@ use ::judge::recorded::{self, Bar, Report, Violation, picture, tame};
 use ::judge::{Account, Content, History, Judgement, Op, account, kafka};
 use serde_json::{Value, json};
 
-use crate::table::{short, table};
-use crate::terminal::Paint;
+use report::table::{short, table};
+use report::terminal::Paint;
 
 /// Anomalies that an account lists.
 const LISTED: usize = 8;

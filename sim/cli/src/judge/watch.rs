@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::reading::Reading;
 use super::source;
-use crate::session::Failure;
+use kernel::error::Error;
 
 /// The shortest rest between two judgements.
 const REST: Duration = Duration::from_millis(100);
@@ -17,7 +17,7 @@ const REST: Duration = Duration::from_millis(100);
 const AHEAD: usize = 64;
 
 /// Reads until something is violated, or the history has ended.
-pub(super) fn watch(file: &Path, idle: Duration, mut reading: Reading<'_>) -> Result<(), Failure> {
+pub(super) fn watch(file: &Path, idle: Duration, mut reading: Reading<'_>) -> Result<(), Error> {
     let (send, lines) = sync_channel(AHEAD);
     let path = file.to_path_buf();
     // It may wait for ever, and ends with the program.

@@ -11,7 +11,8 @@ use host::unit::show_quantiles;
 use kernel::doc::{Doc, Reader, Value};
 use kernel::profile::{Hardware, Profile};
 
-use crate::session::{Failure, Session, join};
+use kernel::error::{Error, join};
+use kernel::session::Session;
 
 /// One constant as its file has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,17 +38,17 @@ pub struct Constants {
 
 impl Constants {
     /// Those of a profile, by its name or path.
-    pub fn load(session: &Session, name: &str) -> Result<Constants, Failure> {
+    pub fn load(session: &Session, name: &str) -> Result<Constants, Error> {
         if !host::text::is_toml(name) {
             let file = format!("{name}.toml");
             let is_word = session.library.profile_text(name).is_ok();
             if !is_word && Path::new(&file).is_file() {
-                return Err(Failure::usage(format!(
+                return Err(Error::usage(format!(
                     "--profile: a file goes by its whole name, `{file}`"
                 )));
             }
             if !is_word && Path::new(name).is_file() {
-                return Err(Failure::usage(format!(
+                return Err(Error::usage(format!(
                     "--profile: `{name}` is no .toml file; `probe --fio` and `probe --ping` make \
                      one of those programs' output"
                 )));
@@ -58,16 +59,16 @@ impl Constants {
         Constants::read(&session.library.profile(name)?, name)
     }
 
-    fn read(doc: &Doc, name: &str) -> Result<Constants, Failure> {
+    fn read(doc: &Doc, name: &str) -> Result<Constants, Error> {
         let mut reader = Reader::new(doc);
         let profile = Profile::read(&mut reader);
         reader.finish();
         if let Some(problem) = reader.problems.iter().find(|p| p.text.contains("does not say")) {
             let text = format!("`{name}` is no whole machine: {}", problem.text);
-            return Err(Failure::data(text));
+            return Err(Error::data(text));
         }
         if !reader.problems.is_empty() {
-            return Err(Failure::data(join(&reader.problems)));
+            return Err(Error::data(join(&reader.problems)));
         }
         let text = |key: String| match doc.get(&key).map(|item| &item.value) {
             Some(Value::One(text)) => text.clone(),

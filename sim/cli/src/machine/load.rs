@@ -11,7 +11,8 @@ use kernel::profile::Hardware;
 
 use super::shape::{HALF, P99};
 use super::{round_trip, sync};
-use crate::session::{Failure, Session};
+use kernel::error::Error;
+use kernel::session::Session;
 
 /// The node whose code is run.
 pub const NODE: &str = "store";
@@ -99,9 +100,9 @@ max_value = "{VALUE_MAX}B"
 }
 
 /// Refuses a program of other nodes.
-pub fn has_node(session: &Session) -> Result<(), Failure> {
+pub fn has_node(session: &Session) -> Result<(), Error> {
     let lacks =
-        || Failure::usage(format!("this runs the node `{NODE}`, which this program does not have"));
+        || Error::usage(format!("this runs the node `{NODE}`, which this program does not have"));
     session.registry.node(NODE).map(drop).ok_or_else(lacks)
 }
 

@@ -16,9 +16,9 @@ use kernel::outcome::exit;
 use rustix::fs::{Advice, fadvise, statfs, statvfs};
 
 use super::samples::rounded;
-use crate::interrupt::Interrupt;
-use crate::session::Failure;
-use crate::terminal::err;
+use kernel::error::Error;
+use report::interrupt::Interrupt;
+use report::terminal::err;
 
 /// How such folders begin.
 const PREFIX: &str = ".wavetank-measures-";
@@ -44,8 +44,8 @@ impl Scratch {
         dir: &Path,
         (bytes, flags): (Size, &str),
         interrupt: &Interrupt,
-    ) -> Result<Scratch, Failure> {
-        let failed = |why: io::Error| Failure::io(dir, &why);
+    ) -> Result<Scratch, Error> {
+        let failed = |why: io::Error| Error::io(dir, &why);
         for entry in fs::read_dir(dir).map_err(failed)?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             let ended =

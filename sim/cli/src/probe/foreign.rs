@@ -15,8 +15,8 @@ use serde_json::Value;
 use super::samples::{Samples, rounded};
 use crate::machine::constants::Constants;
 use crate::machine::shape::{ALL, HALF, Known, Tail};
-use crate::session::Failure;
-use crate::terminal::grouped;
+use kernel::error::Error;
+use report::text::grouped;
 
 /// A week of `ping` fits.
 const BYTES_MAX: u64 = 64_000_000;
@@ -26,7 +26,7 @@ const JOB: &str = "fio --name=log --directory=DIR --rw=write --bs=2300 --size=22
                    --output-format=json";
 
 /// Takes the syncs of a file into a profile, and says how much that rests on.
-pub fn take_fio(path: &Path, constants: &mut Constants) -> Result<String, Failure> {
+pub fn take_fio(path: &Path, constants: &mut Constants) -> Result<String, Error> {
     let (syncs, told) = read(path, fio)?;
     let all = syncs.completed(&constants.hardware.disk_sync, Tail::Factor);
     let origin = format!("Measured by fio, {}: {told}.", path.display());
@@ -35,7 +35,7 @@ pub fn take_fio(path: &Path, constants: &mut Constants) -> Result<String, Failur
 }
 
 /// The same for round trips.
-pub fn take_ping(path: &Path, constants: &mut Constants) -> Result<String, Failure> {
+pub fn take_ping(path: &Path, constants: &mut Constants) -> Result<String, Error> {
     let (trips, told) = read(path, ping)?;
     let all = trips.one_way().completed(&constants.hardware.link_latency, Tail::Amount);
     let origin = format!("Measured by ping, {}: {told}.", path.display());
@@ -46,15 +46,15 @@ pub fn take_ping(path: &Path, constants: &mut Constants) -> Result<String, Failu
 /// A distribution and what it rests on, or why there is none.
 type Found = Result<(Known, String), String>;
 
-fn read(path: &Path, parse: fn(&str) -> Found) -> Result<(Known, String), Failure> {
+fn read(path: &Path, parse: fn(&str) -> Found) -> Result<(Known, String), Error> {
     let mut bytes = Vec::new();
     let file = File::open(path).and_then(|file| host::text::decoded(BufReader::new(file)));
     let length = file.and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    let found = match length.map_err(|why| Failure::input(path, &why))? as u64 {
+    let found = match length.map_err(|why| Error::input(path, &why))? as u64 {
         0..=BYTES_MAX => parse(&String::from_utf8_lossy(&bytes)),
         _ => Err("too large; a file may have 64 MB".to_string()),
     };
-    found.map_err(|why| Failure::data(format!("{}: {why}", path.display())))
+    found.map_err(|why| Error::data(format!("{}: {why}", path.display())))
 }
 
 fn nanoseconds(number: f64) -> Option<u64> {

@@ -15,7 +15,7 @@ use host::unit::{Rate, nanos};
 use host::{Addr, Chunks, Class, Conn, Host, Receiver, Sender, Style};
 
 use super::disk::{noise, speed};
-use crate::session::Failure;
+use kernel::error::Error;
 
 const PORT: u16 = 7411;
 const QUESTION: &[u8] = b"wavetank probe 1?";
@@ -52,9 +52,9 @@ pub struct Echo {
 
 impl Echo {
     /// Listens there.
-    pub fn at(typed: &str) -> Result<Echo, Failure> {
+    pub fn at(typed: &str) -> Result<Echo, Error> {
         let address = address(typed);
-        let failed = |why: io::Error| Failure::io(Path::new("--listen"), &why);
+        let failed = |why: io::Error| Error::io(Path::new("--listen"), &why);
         let machine = Machine::diskless("echo")
             .max_frame(BULK)
             .max_connections(128)

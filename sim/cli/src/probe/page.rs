@@ -13,14 +13,14 @@ use serde_json::{Map, Value, json};
 use super::Args;
 use super::samples::Samples;
 use super::survey::{Of, Survey};
-use crate::args::quoted;
-use crate::layout::{Layout, Part};
 use crate::machine::constants::{Constant, Constants};
 use crate::machine::shape::{ALL, HALF, P99};
 use crate::machine::{about, round_trip, sync, time};
-use crate::table::row;
-use crate::terminal::grouped;
-use crate::words::head;
+use host::text::quoted;
+use report::glossary::head;
+use report::layout::{Layout, Part};
+use report::table::row;
+use report::text::grouped;
 
 const P999: u32 = 999_000;
 /// What etcd's FAQ wants the 99th percentile of a log's syncs to stay below.

@@ -22,8 +22,8 @@ use super::samples::{Samples, rounded};
 use crate::calibrate::today;
 use crate::machine::constants::Constants;
 use crate::machine::shape::HALF;
-use crate::progress::Progress;
-use crate::session::Failure;
+use kernel::error::Error;
+use report::progress::Progress;
 
 /// From one round trip, or timer, to the next; no multiple of a timer's own grain.
 const PACE: Duration = Duration::from_micros(7_300);
@@ -95,13 +95,13 @@ impl<T: Send + 'static> Crew<T> {
         about: &str,
         dir: Option<&Path>,
         task: impl FnOnce(Host) -> F,
-    ) -> Result<(), Failure>
+    ) -> Result<(), Error>
     where
         F: Future<Output = io::Result<T>> + Send + 'static,
     {
         let own = |dir: &Path| Machine::builder("probe", dir.join(self.all.len().to_string()));
         let machine = dir.map_or_else(|| Machine::diskless("probe"), own).start();
-        let machine = machine.map_err(|why| Failure::io(Path::new(about), &why))?;
+        let machine = machine.map_err(|why| Error::io(Path::new(about), &why))?;
         let (done, result) = mpsc::channel();
         let task = task(machine.host());
         machine.host().thread("probe").spawn("probe", async move { drop(done.send(task.await)) });
@@ -111,7 +111,7 @@ impl<T: Send + 'static> Crew<T> {
     }
 
     /// What they come to in about this time; the first error ends all.
-    fn results(mut self, time: Duration, stop: &AtomicBool) -> Result<Vec<T>, Failure> {
+    fn results(mut self, time: Duration, stop: &AtomicBool) -> Result<Vec<T>, Error> {
         let begun = Instant::now();
         let mut results = Vec::new();
         let mut progress = Progress::new("measuring", time.as_secs());
@@ -126,7 +126,7 @@ impl<T: Send + 'static> Crew<T> {
                     ended => {
                         progress.clear();
                         let ended = ended.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
-                        results.push(ended.map_err(|why| Failure::io(Path::new(&about), &why))?);
+                        results.push(ended.map_err(|why| Error::io(Path::new(&about), &why))?);
                     }
                 }
             }
@@ -230,7 +230,7 @@ impl Survey {
         plan: &Plan<'_>,
         time: Duration,
         stop: &AtomicBool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         let mut crew = Crew::new();
         let begun = Instant::now();
         let over = Arc::clone(&crew.over);
@@ -243,7 +243,7 @@ impl Survey {
         };
         let records = plan.bytes.0 / 2 / plan.value.0 / plan.writers;
         if records == 0 || plan.bytes.0 < 1_000_000 {
-            return Err(Failure::usage("--bytes: too few; it takes 1MB, and two values, at least"));
+            return Err(Error::usage("--bytes: too few; it takes 1MB, and two values, at least"));
         }
         if let Some(scratch) = plan.scratch {
             self.in_memory = scratch.is_in_memory();
@@ -277,13 +277,13 @@ impl Survey {
         plan: &Plan<'_>,
         time: Duration,
         stop: &AtomicBool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         let each = time / (2 + plan.peers.len() as u32);
         let bytes = plan.bytes.0 / 2;
         let whole = || !stop.load(Ordering::SeqCst);
         if let Some(scratch) = plan.scratch.filter(|_| whole()) {
             let both = disk::bandwidths(&scratch.path, bytes, each, whole);
-            let both = both.map_err(|why| Failure::io(&scratch.within, &why))?;
+            let both = both.map_err(|why| Error::io(&scratch.within, &why))?;
             self.speeds.extend(
                 ["disk_write_bandwidth", "disk_read_bandwidth"]
                     .into_iter()
@@ -311,9 +311,9 @@ impl Survey {
     }
 
     /// Puts what was measured into a profile.
-    pub fn enter(&self, plan: &Plan<'_>, constants: &mut Constants) -> Result<(), Failure> {
+    pub fn enter(&self, plan: &Plan<'_>, constants: &mut Constants) -> Result<(), Error> {
         let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let here = format!("Measured on {}, {}", name.trim(), today().map_err(Failure::usage)?);
+        let here = format!("Measured on {}, {}", name.trim(), today().map_err(Error::usage)?);
         let origin = |of: &Samples, what: &str| {
             format!("{here}: {} {what}, in {} s.", of.count(), self.time.as_secs().max(1))
         };

@@ -7,9 +7,9 @@ use std::time::Duration;
 use host::settings::nearest;
 
 use super::{Args, Journal, Speaks};
-use crate::args::quoted;
 use crate::machine::constants::toml_text;
-use crate::session::Failure;
+use host::text::quoted;
+use kernel::error::Error;
 
 const DEFAULT: &str = include_str!("default.toml");
 /// The comments in `default.toml` that start all of its faults, and those that need several hosts.
@@ -60,7 +60,7 @@ impl Args {
     }
 
     /// The text of the scenario.
-    pub(super) fn scenario(&self) -> Result<String, Failure> {
+    pub(super) fn scenario(&self) -> Result<String, Error> {
         let duration = host::unit::show(CLIENT_DELAY + self.duration);
         let end =
             if self.calm { Some(ALL_FAULTS) } else { (self.hosts == 1).then_some(CLUSTER_FAULTS) };
@@ -96,7 +96,7 @@ impl Args {
         head + &assignments(settings)
     }
 
-    fn workload(&self) -> Result<String, Failure> {
+    fn workload(&self) -> Result<String, Error> {
         let own = match &self.client {
             Some(client) => {
                 let run = toml_text(client);
@@ -129,19 +129,19 @@ impl Args {
     }
 
     /// The built-in clients' protocol and port.
-    fn protocol(&self) -> Result<(Speaks, u16), Failure> {
+    fn protocol(&self) -> Result<(Speaks, u16), Error> {
         let speaks = self.speaks.or(self.known().map(|known| known.speaks));
         let typed = self.command.iter().position(|word| word == "--port" || word == "-p");
         let typed = typed.and_then(|at| self.command.get(at + 1)?.parse().ok());
         let port = self.port.or(typed).or(self.known().map(|known| known.port));
         match (speaks, port) {
             (Some(speaks), Some(port)) => Ok((speaks, port)),
-            (None, _) => Err(Failure::usage(format!(
+            (None, _) => Err(Error::usage(format!(
                 "what does `{}` speak? Say `--speaks redis`, `memcached` or `http`, or give a client of your \
                  own: `--client COMMAND`",
                 self.name()
             ))),
-            (_, None) => Err(Failure::usage("on which port does it listen? Say `--port`")),
+            (_, None) => Err(Error::usage("on which port does it listen? Say `--port`")),
         }
     }
 }

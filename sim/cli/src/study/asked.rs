@@ -17,8 +17,10 @@ use kernel::study::Study;
 use kernel::study::design::Param;
 
 use super::question::Question;
-use crate::ledger::{contents, sum};
-use crate::session::{Failure, Session};
+use kernel::error::Error;
+use kernel::hash::inputs_hash;
+use kernel::hash::short_hash;
+use kernel::session::Session;
 
 /// A study and its cells.
 pub struct Asked {
@@ -34,18 +36,18 @@ pub struct Asked {
 
 impl Asked {
     /// A study by name or path, with what was set.
-    pub fn new(session: &Session, question: &Question) -> Result<Asked, Failure> {
+    pub fn new(session: &Session, question: &Question) -> Result<Asked, Error> {
         let study = question.study(session)?;
         let sets = &question.sets;
         let mut fixed = Vec::new();
         let mut others = Vec::new();
         for (key, value) in sets {
             if value.is_empty() || value.contains('=') {
-                return Err(Failure::usage(format!("--set: `{key}={value}` is not NAME=VALUE")));
+                return Err(Error::usage(format!("--set: `{key}={value}` is not NAME=VALUE")));
             }
             match study.param(key) {
                 Some(param) if fixed.iter().any(|(known, _)| *known == param) => {
-                    return Err(Failure::usage(format!("--set: `{key}` is given twice")));
+                    return Err(Error::usage(format!("--set: `{key}` is given twice")));
                 }
                 Some(param) => fixed.push((param, value.clone())),
                 None => others.push((key.clone(), value.clone())),
@@ -65,27 +67,27 @@ impl Asked {
     }
 
     /// The scenario of a cell.
-    pub fn scenario(&self, session: &Session, cell: usize) -> Result<Arc<Scenario>, Failure> {
+    pub fn scenario(&self, session: &Session, cell: usize) -> Result<Arc<Scenario>, Error> {
         let values = &self.cells[cell];
         let sets = self.sets_of(cell);
         session.scenario(&self.study.scenario, &sets).map_err(|failure| {
             if let Some(text) = self.param_meant(&failure.text) {
-                return Failure { text, ..failure };
+                return Error::new(failure.code, text);
             }
             let told = self.told(values).join(" ");
             match self.written(&failure.text) {
                 Some((place, text)) if place.starts_with("--") => {
-                    Failure::usage(format!("{place}: {text}"))
+                    Error::usage(format!("{place}: {text}"))
                 }
                 Some((place, text)) if failure.code == exit::USAGE => {
-                    Failure::data(format!("{place}: {text}"))
+                    Error::data(format!("{place}: {text}"))
                 }
                 Some((place, text)) => {
-                    Failure { text: format!("{place}: cell {told}: {text}"), ..failure }
+                    Error::new(failure.code, format!("{place}: cell {told}: {text}"))
                 }
                 None => {
                     let text = format!("{}: cell {told}: {}", self.study.name, failure.text);
-                    Failure { text, ..failure }
+                    Error::new(failure.code, text)
                 }
             }
         })
@@ -139,12 +141,12 @@ impl Asked {
     /// The hash of a cell's inputs.
     pub fn key(&self, scenario: &Scenario) -> String {
         let words: Vec<&str> = self.study.columns.iter().map(|c| c.word.as_str()).collect();
-        let contents = contents(scenario, &Options::seed(0));
-        sum(format!("{} {contents} {words:?}", scenario.name).as_bytes())
+        let contents = inputs_hash(scenario, &Options::seed(0));
+        short_hash(format!("{} {contents} {words:?}", scenario.name).as_bytes())
     }
 
     /// The hashes of all cells' inputs, in the order of the design.
-    pub fn keys(&self, session: &Session) -> Result<Vec<String>, Failure> {
+    pub fn keys(&self, session: &Session) -> Result<Vec<String>, Error> {
         let key = |cell| Ok(self.key(&*self.scenario(session, cell)?));
         (0..self.cells.len()).map(key).collect()
     }
@@ -152,7 +154,7 @@ impl Asked {
 
 /// Refuses a key that was typed if a parameter sets it too, under whatever name: one of the two would be
 /// without effect, and the table would not show it.
-fn clash(study: &Study, scenario: &Scenario, sets: &[(String, String)]) -> Result<(), Failure> {
+fn clash(study: &Study, scenario: &Scenario, sets: &[(String, String)]) -> Result<(), Error> {
     let whole = |key: &String| whole_key(scenario, key).unwrap_or_else(|| key.clone());
     let params = || study.params.iter().enumerate();
     let varied = params().filter(|(_, param)| param.place == "--vary");
@@ -160,7 +162,7 @@ fn clash(study: &Study, scenario: &Scenario, sets: &[(String, String)]) -> Resul
     for (own, key) in sets.iter().map(|(key, _)| (None, key)).chain(varied) {
         let sets_it = |param: &Param| param.keys.iter().any(|k| whole(k) == whole(key));
         if let Some((_, param)) = params().find(|(at, param)| Some(*at) != own && sets_it(param)) {
-            return Err(Failure::usage(format!(
+            return Err(Error::usage(format!(
                 "{}: `{key}` is set by every cell of {}; its parameter is `{}`",
                 if own.is_some() { "--vary" } else { "--set" },
                 study.name,

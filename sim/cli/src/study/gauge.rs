@@ -21,8 +21,9 @@ use super::asked::Asked;
 use super::kept_runs::Row;
 use super::question::Question;
 use crate::args::size;
-use crate::session::{Failure, Session};
-use crate::worker::{limit, ready, requests, say};
+use kernel::error::Error;
+use kernel::session::Session;
+use kernel::worker::child::{Ready, answer, limit, requests};
 
 /// `gauge`.
 #[derive(Debug, clap::Args)]
@@ -62,10 +63,10 @@ impl Request {
 }
 
 /// Runs what is asked for.
-pub fn gauge(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn gauge(session: &Session, args: &Args) -> Result<i32, Error> {
     limit(args.memory)?;
     let asked = Asked::new(session, &args.question)?;
-    say(&ready(&asked.study.name));
+    answer(&Ready::new(&asked.study.name));
     let mut latest: Option<(usize, String, Arc<Scenario>)> = None;
     for Request { cell, from, to } in requests(Request::parse)? {
         if latest.as_ref().is_none_or(|(at, ..)| *at != cell) {
@@ -77,9 +78,9 @@ pub fn gauge(session: &Session, args: &Args) -> Result<i32, Failure> {
             match kernel::run::run(scenario, session.registry, &Options::seed(seed)) {
                 Ok(outcome) => {
                     let words = asked.study.columns.iter().map(|c| c.word.as_str());
-                    say(&Row::of(key, &outcome, words).json());
+                    answer(&Row::of(key, &outcome, words).json());
                 }
-                Err(why) => say(&json!({"seed": seed, "unrun": why})),
+                Err(why) => answer(&json!({"seed": seed, "unrun": why})),
             }
         }
     }

@@ -18,17 +18,19 @@ use super::asked::Asked;
 use super::page::Page;
 use super::{Args, Order, Question, picture};
 use crate::args::UpdateResults;
-use crate::interrupt::Interrupt;
-use crate::ledger::sum;
-use crate::session::{Failure, Session, write_whole};
-use crate::terminal::{Paint, err, out};
 use crate::update_results::put;
+use kernel::error::Error;
+use kernel::files::write_atomically;
+use kernel::hash::short_hash;
+use kernel::session::Session;
+use report::interrupt::Interrupt;
+use report::terminal::{Paint, err, out};
 
 /// How the line of a page begins that names its inputs.
 const INPUTS: &str = "Inputs: ";
 
 /// The hash of what a study's page depends on, but for the program.
-fn inputs(session: &Session, name: &str) -> Result<String, Failure> {
+fn inputs(session: &Session, name: &str) -> Result<String, Error> {
     let asked = Asked::new(session, &Question::of(name))?;
     let mut text = session.library.study_text(name)?;
     for cell in 0..asked.cells.len() {
@@ -37,7 +39,7 @@ fn inputs(session: &Session, name: &str) -> Result<String, Failure> {
             scenario.effective.iter().filter(|value| !value.origin.starts_with("default"));
         written.for_each(|value| text += &format!("\n{}={}", value.key, value.value));
     }
-    Ok(sum(text.as_bytes()))
+    Ok(short_hash(text.as_bytes()))
 }
 
 /// A study's page and pictures as files, once it has been run. `None` if it was stopped.
@@ -45,12 +47,12 @@ fn result(
     session: &Session,
     args: &Args,
     stop: &AtomicBool,
-) -> Result<Option<Vec<(String, String)>>, Failure> {
+) -> Result<Option<Vec<(String, String)>>, Error> {
     let hash = inputs(session, &args.question.study)?;
     let Some(finished) = Order::new(session, args)?.run(stop)? else { return Ok(None) };
     if finished.code != exit::OK {
         let text = format!("{}: runs failed; see `study {0}`", args.question.study);
-        return Err(Failure { code: finished.code, text });
+        return Err(Error::new(finished.code, text));
     }
     let page = Page::new(&finished);
     let program = session.registry.program();
@@ -67,18 +69,18 @@ fn result(
     Ok(Some([(format!("{name}.txt"), text)].into_iter().chain(maps).collect()))
 }
 
-fn folder(session: &Session) -> Result<PathBuf, Failure> {
+fn folder(session: &Session) -> Result<PathBuf, Error> {
     let results = session.library.results();
     let dir =
-        results.ok_or_else(|| Failure::usage("update-results works in the project's folder"))?;
+        results.ok_or_else(|| Error::usage("update-results works in the project's folder"))?;
     Ok(dir.join("studies"))
 }
 
 /// `study NAME --update-results`.
-pub fn renew(session: &Session, args: &Args) -> Result<i32, Failure> {
+pub fn renew(session: &Session, args: &Args) -> Result<i32, Error> {
     let dir = folder(session)?;
     if host::text::is_toml(&args.question.study) {
-        return Err(Failure::usage("--update-results takes the name of a study, not a path"));
+        return Err(Error::usage("--update-results takes the name of a study, not a path"));
     }
     let interrupt = Interrupt::listen()?;
     let Some(files) = result(session, args, interrupt.stop())? else {
@@ -86,10 +88,10 @@ pub fn renew(session: &Session, args: &Args) -> Result<i32, Failure> {
         err("interrupted; type it again to go on\n");
         return Ok(exit::INTERRUPTED);
     };
-    fs::create_dir_all(&dir).map_err(|e| Failure::io(&dir, &e))?;
+    fs::create_dir_all(&dir).map_err(|e| Error::io(&dir, &e))?;
     for (file, text) in files {
         let path = dir.join(file);
-        write_whole(&path, &text)?;
+        write_atomically(&path, &text)?;
         out(&format!("{} written\n", path.display()));
     }
     Ok(exit::OK)
@@ -101,7 +103,7 @@ pub fn update_results(
     session: &Session,
     args: &UpdateResults,
     meant: &dyn Fn(&str) -> bool,
-) -> Result<usize, Failure> {
+) -> Result<usize, Error> {
     let dir = folder(session)?;
     let never = AtomicBool::new(false);
     let mut differing = 0;
@@ -122,7 +124,7 @@ pub fn update_results(
             continue;
         }
         let Some(files) = result(session, &Args::of(&name), &never)? else { continue };
-        fs::create_dir_all(&dir).map_err(|e| Failure::io(&dir, &e))?;
+        fs::create_dir_all(&dir).map_err(|e| Error::io(&dir, &e))?;
         for (file, text) in files {
             let told = format!("studies/{file}");
             differing += usize::from(put(&dir.join(&file), &told, &text, args)?);
@@ -132,7 +134,7 @@ pub fn update_results(
 }
 
 /// Whether the page of a long study is one of other inputs.
-fn outdated(session: &Session, name: &str, path: &Path) -> Result<bool, Failure> {
+fn outdated(session: &Session, name: &str, path: &Path) -> Result<bool, Error> {
     let again = format!("`{} study {name} --update-results` renews it", session.registry.program());
     let Ok(text) = fs::read_to_string(path) else {
         err(&format!("studies/{name}: no page yet; {again}\n"));
@@ -148,11 +150,11 @@ fn outdated(session: &Session, name: &str, path: &Path) -> Result<bool, Failure>
 }
 
 /// Files that no study generates any more.
-fn strangers(dir: &Path, names: &BTreeSet<String>) -> Result<usize, Failure> {
+fn strangers(dir: &Path, names: &BTreeSet<String>) -> Result<usize, Error> {
     if !dir.exists() {
         return Ok(0);
     }
-    let entries = fs::read_dir(dir).map_err(|e| Failure::io(dir, &e))?;
+    let entries = fs::read_dir(dir).map_err(|e| Error::io(dir, &e))?;
     let files = entries.filter_map(|e| e.ok()?.file_name().into_string().ok());
     let strange: BTreeSet<String> = files.filter(|f| !names.contains(f)).collect();
     for file in &strange {

@@ -16,9 +16,10 @@ use kernel::outcome::{Outcome, exit};
 use kernel::study::column::Datum;
 use serde_json::{Value, json};
 
-use crate::ledger::{Foreign, Ledger, lock, program, read, readable, seal, whole_lines};
-use crate::session::Failure;
-use crate::tally;
+use kernel::error::Error;
+use kernel::hash::build_hash;
+use kernel::result_store::{Foreign, ResultFile, check_format, lock, read, seal, whole_lines};
+use kernel::sweep::tally;
 
 /// The format that is written, and the latest that is read.
 const SCHEMA: u64 = 1;
@@ -121,7 +122,7 @@ pub struct Opened {
 /// An open folder.
 pub struct Store {
     /// The results.
-    pub ledger: Ledger,
+    pub ledger: ResultFile,
     rows: Rows,
 }
 
@@ -129,33 +130,34 @@ type Rows = BTreeMap<(String, u64), Row>;
 
 impl Store {
     /// Opens or makes a folder. Results of another program are dropped, or refused.
-    pub fn open(dir: &Path, foreign: Foreign) -> Result<Opened, Failure> {
-        std::fs::create_dir_all(dir).map_err(|e| Failure::io(dir, &e))?;
+    pub fn open(dir: &Path, foreign: Foreign) -> Result<Opened, Error> {
+        std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
         let lock = lock(dir)?;
-        let program = program().map_err(|e| Failure::io(Path::new("this program"), &e))?;
+        let program = build_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
         let envelope = json!({
             "schema": SCHEMA, "tool": env!("CARGO_PKG_VERSION"), "program": program,
         });
-        let known = read(&dir.join("envelope.json"))?;
-        let known = known.map(|bytes| serde_json::from_slice::<Value>(&bytes).unwrap_or_default());
+        let stored = read(&dir.join("envelope.json"))?;
+        let known =
+            stored.as_ref().map(|bytes| serde_json::from_slice::<Value>(bytes).unwrap_or_default());
         let same = known.as_ref().is_none_or(|known| *known == envelope);
         let bytes = read(&dir.join("results.jsonl"))?.unwrap_or_default();
         if !same && foreign != Foreign::Replace && !bytes.is_empty() {
-            readable(dir, &known.unwrap_or_default(), SCHEMA)?;
+            check_format(dir, &stored.unwrap_or_default(), SCHEMA)?;
             let dir = dir.display();
-            return Err(Failure::data(format!(
+            return Err(Error::data(format!(
                 "{dir}: holds runs of another program; name another --out, or throw them away by --fresh"
             )));
         }
         let (known, damaged) = parse(&bytes);
         let (rows, damaged, foreign) =
             if same { (known, damaged, 0) } else { (Rows::new(), 0, known.len()) };
-        let ledger = Ledger::begin(dir, lock, &envelope, &rendered(&rows))?;
+        let ledger = ResultFile::begin(dir, lock, &envelope, &rendered(&rows))?;
         Ok(Opened { store: Store { ledger, rows }, damaged, foreign })
     }
 
     /// Throws away what is there.
-    pub fn clear(&mut self) -> Result<(), Failure> {
+    pub fn clear(&mut self) -> Result<(), Error> {
         self.rows.clear();
         self.ledger.clear()
     }
@@ -166,14 +168,14 @@ impl Store {
     }
 
     /// Adds a run.
-    pub fn append(&mut self, row: Row) -> Result<(), Failure> {
+    pub fn append(&mut self, row: Row) -> Result<(), Error> {
         self.ledger.append(&row.json().to_string())?;
         self.rows.insert((row.cell.clone(), row.seed), row);
         Ok(())
     }
 
     /// Puts the lines into order.
-    pub fn tidy(&mut self) -> Result<(), Failure> {
+    pub fn tidy(&mut self) -> Result<(), Error> {
         self.ledger.settle(&rendered(&self.rows))
     }
 }

@@ -12,14 +12,15 @@ use kernel::study::statistics::{INTERVAL_SEEDS, RESAMPLES, Summary};
 use serde_json::{Map, Value, json};
 
 use super::{Failed, Finished};
-use crate::args::quoted;
-use crate::heat::{Heat, Mark, Panel, Tile};
-use crate::html;
-use crate::layout::{Layout, Part};
-use crate::plane::{Plane, Spot};
-use crate::table::{row, table, wrapped};
-use crate::terminal::Paint;
-use crate::words::{self, head, heads};
+use host::text::quoted;
+use report::chart::heat::{Heat, Mark, Panel, Tile};
+use report::chart::plane::{Plane, Spot};
+use report::glossary;
+use report::glossary::{head, heads};
+use report::html;
+use report::layout::{Layout, Part};
+use report::table::{row, table, wrapped};
+use report::terminal::Paint;
 
 /// Quantiles are printed for people up to so many lines.
 const QUANTILES_MAX: usize = 48;
@@ -195,7 +196,7 @@ impl<'a> Page<'a> {
         head.extend(
             columns.clone().map(|c| format!("{} {}", self.study.columns[c].name, scales[c].0)),
         );
-        head.push(const { words::head("runs_failed") }.to_string());
+        head.push(const { glossary::head("runs_failed") }.to_string());
         let mut rows = vec![head.iter().map(|h| h.trim_end().to_string()).collect::<Vec<_>>()];
         for (i, cell) in self.table.cells.iter().enumerate() {
             let mut row = vec![self.marks(i)];

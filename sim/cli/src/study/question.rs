@@ -14,8 +14,9 @@ use kernel::study::design::{CELLS_MAX, Design, Param};
 
 use crate::args::setting;
 use crate::machine::MachineArgs;
-use crate::session::{Failure, Session, known};
-use crate::terminal::err;
+use kernel::error::Error;
+use kernel::session::{Session, known};
+use report::terminal::err;
 
 /// What is asked.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -53,7 +54,7 @@ impl Question {
     }
 
     /// The same on another machine, which becomes keys that are set.
-    pub fn on(&self, session: &Session, machine: &MachineArgs) -> Result<Question, Failure> {
+    pub fn on(&self, session: &Session, machine: &MachineArgs) -> Result<Question, Error> {
         if !machine.is_given() {
             return Ok(self.clone());
         }
@@ -74,7 +75,7 @@ impl Question {
     }
 
     /// The study, but for what `--set` does to it.
-    pub fn study(&self, session: &Session) -> Result<Study, Failure> {
+    pub fn study(&self, session: &Session) -> Result<Study, Error> {
         let mut study = match self.names_a_scenario(session) {
             true => self.without_a_file(session)?,
             false => session.library.study(&self.study)?,
@@ -84,21 +85,20 @@ impl Question {
         }
         for (at, (name, values)) in self.vary.iter().enumerate() {
             if self.vary[..at].iter().chain(&self.sets).any(|(other, _)| other == name) {
-                return Err(Failure::usage(format!("--vary: `{name}` is given twice")));
+                return Err(Error::usage(format!("--vary: `{name}` is given twice")));
             }
-            vary(&mut study, name, values)
-                .map_err(|why| Failure::usage(format!("--vary: {why}")))?;
+            vary(&mut study, name, values).map_err(|why| Error::usage(format!("--vary: {why}")))?;
         }
         for text in &self.measures {
-            let column = Column::parse("", text)
-                .map_err(|why| Failure::usage(format!("--measure: {why}")))?;
+            let column =
+                Column::parse("", text).map_err(|why| Error::usage(format!("--measure: {why}")))?;
             known(
                 &column.word,
                 session.registry.measures.iter().map(|m| m.0),
                 "--measure: no measure",
             )?;
             if study.columns.iter().any(|other| other.name == column.word) {
-                return Err(Failure::usage(format!(
+                return Err(Error::usage(format!(
                     "--measure: `{}` is a column already",
                     column.word
                 )));
@@ -119,9 +119,9 @@ impl Question {
     }
 
     /// A study of a scenario, with that scenario's columns unless others are asked for.
-    fn without_a_file(&self, session: &Session) -> Result<Study, Failure> {
+    fn without_a_file(&self, session: &Session) -> Result<Study, Error> {
         let scenario = session.scenario(&self.study, &[])?;
-        let lacks = |what| Err(Failure::usage(format!("`{}` is a scenario; {what}", self.study)));
+        let lacks = |what| Err(Error::usage(format!("`{}` is a scenario; {what}", self.study)));
         if self.vary.is_empty() {
             return lacks("say what its cells differ by: --vary KEY=A,B");
         }

@@ -11,9 +11,10 @@ use serde_json::Value;
 
 use super::gauge::Request;
 use super::kept_runs::Row;
-use crate::fleet::{Heard, News, Tasks, locked};
-use crate::process::Process;
-use crate::session::Failure;
+use kernel::error::Error;
+use kernel::parallel::locked;
+use kernel::worker::Process;
+use kernel::worker::{Heard, News, Tasks};
 
 /// Seeds of a cell that are to be run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,13 +27,16 @@ pub struct Task {
     pub seeds: Range<u64>,
 }
 
-impl Tasks for Mutex<VecDeque<Task>> {
+/// The tasks that remain.
+pub struct Queue(pub Mutex<VecDeque<Task>>);
+
+impl Tasks for Queue {
     type Task = Task;
     type Result = Row;
     const SERVED_MAX: u32 = 2_000;
 
     fn next(&self, _: &mut Option<Process>) -> Option<Task> {
-        locked(self).pop_front()
+        locked(&self.0).pop_front()
     }
 
     fn seeds(&self, task: &Task) -> Range<u64> {
@@ -52,7 +56,7 @@ impl Tasks for Mutex<VecDeque<Task>> {
         task: &Task,
         Heard { seed, answer, .. }: Heard<'_>,
         news: &Sender<News<Row>>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         let name = self.name(task, seed);
         let row = match answer {
             Ok(text) => Row::parse(&text)
@@ -69,10 +73,10 @@ impl Tasks for Mutex<VecDeque<Task>> {
 }
 
 /// An answer that is no result of the cell: the input is wrong, or another than the study has read.
-fn unusable(text: &str, name: &str) -> Failure {
+fn unusable(text: &str, name: &str) -> Error {
     let answer: Value = serde_json::from_str(text).unwrap_or_default();
     match answer["unrun"].as_str() {
-        Some(why) => Failure::unrun(name, why.to_string()),
-        None => Failure::data("the study or its scenario was changed while it ran"),
+        Some(why) => Error::unrun(name, why.to_string()),
+        None => Error::data("the study or its scenario was changed while it ran"),
     }
 }

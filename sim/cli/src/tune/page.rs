@@ -15,14 +15,14 @@ use super::case::{Case, KEYS, Test};
 use super::search::{Answer, waited_ms};
 use super::systems::Timing;
 use super::trial::{Met, Price};
-use crate::args::quoted;
-use crate::html::Tone;
-use crate::layout::{Layout, Part};
 use crate::machine::load::Load;
-use crate::plane::{Plane, Spot};
 use crate::study::interval;
-use crate::table::row;
-use crate::words::head;
+use host::text::quoted;
+use report::chart::plane::{Plane, Spot};
+use report::glossary::head;
+use report::html::Tone;
+use report::layout::{Layout, Part};
+use report::table::row;
 
 /// So many seeds show, 19 times in 20, what happens in one of 20.
 const SEEDS_SURE: u64 = 60;
@@ -175,7 +175,7 @@ impl Page<'_> {
     }
 
     fn again(&self, test: &Test, timing: Timing, seed: u64) -> String {
-        let file = crate::storm::relative(&self.dir.join(format!("{}.toml", test.name())));
+        let file = kernel::files::relative(&self.dir.join(format!("{}.toml", test.name())));
         let sets = KEYS.iter().zip(self.case.cell(test, timing));
         let sets: Vec<String> = sets.map(|(key, value)| format!("{key}={value}")).collect();
         format!("{} run {} --seed {seed} --set {}", self.program, quoted(&file), sets.join(" "))

@@ -17,7 +17,7 @@ use host::unit::{Size, Span, parse_duration, show};
 use kernel::profile::Hardware;
 
 use crate::args::setting;
-use crate::session::Failure;
+use kernel::error::Error;
 
 pub use self::store::STORE;
 
@@ -118,8 +118,8 @@ impl System {
     }
 
     /// Today's settings, by what was typed.
-    pub fn today(&self, now: &[(String, String)]) -> Result<Timing, Failure> {
-        let wrong = |why| Failure::usage(format!("--now: {why}"));
+    pub fn today(&self, now: &[(String, String)]) -> Result<Timing, Error> {
+        let wrong = |why| Error::usage(format!("--now: {why}"));
         // They may be flags, as etcd's are printed.
         let now: Vec<String> = now.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let left = now.iter().flat_map(|one| one.split(" --")).map(setting);

@@ -16,8 +16,10 @@ use kernel::study::statistics::Summary;
 use super::case::{Case, KEYS, Test};
 use super::systems::Timing;
 use super::trouble::{DAYS, Trouble};
-use crate::session::{Failure, Session, write_whole};
 use crate::study;
+use kernel::error::Error;
+use kernel::files::write_atomically;
+use kernel::session::Session;
 
 /// What is measured, in the order of `MEASURES`.
 #[derive(Clone, Copy)]
@@ -45,11 +47,11 @@ pub enum Halt {
     /// Time is over, or a signal came.
     Stopped,
     /// Something is wrong.
-    Failed(Failure),
+    Failed(Error),
 }
 
-impl From<Failure> for Halt {
-    fn from(failure: Failure) -> Halt {
+impl From<Error> for Halt {
+    fn from(failure: Error) -> Halt {
         Halt::Failed(failure)
     }
 }
@@ -114,22 +116,22 @@ pub struct Bench<'a> {
 
 impl Bench<'_> {
     /// Writes the files of a case.
-    pub fn prepare(&self, case: &Case) -> Result<(), Failure> {
-        std::fs::create_dir_all(&self.dir).map_err(|why| Failure::io(&self.dir, &why))?;
+    pub fn prepare(&self, case: &Case) -> Result<(), Error> {
+        std::fs::create_dir_all(&self.dir).map_err(|why| Error::io(&self.dir, &why))?;
         let file = |name: &str| self.dir.join(format!("{name}.toml"));
         for (name, text) in case.files() {
-            write_whole(&file(&name), &text)?;
+            write_atomically(&file(&name), &text)?;
         }
         Ok(())
     }
 
     /// Refuses a named trouble that is no fault, or that does not strike: anything would live through it.
-    pub fn vet(&self, case: &Case) -> Result<(), Failure> {
+    pub fn vet(&self, case: &Case) -> Result<(), Error> {
         let patient = (case.system.candidates)().pop().expect("there are candidates");
         for (at, trouble) in case.survive.iter().enumerate() {
             let wrong = |why: &str| {
                 let why = why.split_once("fault.0.").map_or(why, |(_, why)| why);
-                Failure::usage(format!("--survive '{trouble}': {why}"))
+                Error::usage(format!("--survive '{trouble}': {why}"))
             };
             let test = Test::Trouble(at, trouble.clone());
             let sets: Vec<_> =
@@ -203,14 +205,14 @@ impl Bench<'_> {
             );
         }
         let file = self.dir.join(format!("{name}_study.toml"));
-        write_whole(&file, &text)?;
+        write_atomically(&file, &text)?;
         let finished =
             study::answer(self.session, &file, self.jobs, self.stop)?.ok_or(Halt::Stopped)?;
         if finished.code != exit::OK {
             let program = self.session.registry.program();
             let file = crate::quoted(&file.to_string_lossy());
             let text = format!("runs failed; to see which: {program} study {file}");
-            return Err(Failure { code: finished.code, text }.into());
+            return Err(Error::new(finished.code, text).into());
         }
         Ok(finished.table.cells)
     }

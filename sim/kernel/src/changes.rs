@@ -1,0 +1,134 @@
+//! What changes a run besides its seed. Reports print the changes in the commands that reproduce a run, and
+//! worker processes receive them as arguments, so they can be turned back into text.
+
+use std::path::PathBuf;
+
+use host::text::quoted;
+use seed::branch::Branch;
+use seed::doc::{Doc, Reader};
+use seed::plan::Expect;
+
+use crate::error::Error;
+
+/// What changes a run besides its seed.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Changes {
+    /// Scenario keys with their new values (`--set`).
+    pub sets: Vec<(String, String)>,
+    /// A plan file that replaces the scenario's faults.
+    pub plan: Option<PathBuf>,
+    /// Whether to ignore the injected bugs and settings that the plan was recorded with.
+    pub faults_only: bool,
+    /// Injected bugs (`--plant`).
+    pub plants: Vec<String>,
+    /// Checks to leave out.
+    pub mute: Vec<String>,
+    /// Selects another interleaving of the same tasks.
+    pub interleaving: u64,
+    /// Where the run leaves its seed's random streams.
+    pub branch: Option<Branch>,
+}
+
+impl Changes {
+    /// Only these settings.
+    pub fn of_sets(sets: Vec<(String, String)>) -> Changes {
+        Changes { sets, ..Changes::default() }
+    }
+
+    /// Adds what the plan was recorded under to what was typed, which takes precedence. This has to happen before
+    /// the scenario is loaded; a plan that cannot be read is reported after that, when it is parsed in full.
+    pub fn apply_plan(&mut self) {
+        // A pipe can be read only once.
+        let Some(path) = self.plan.as_ref().filter(|path| path.is_file() && !self.faults_only)
+        else {
+            return;
+        };
+        let Ok(text) = host::text::read(path) else { return };
+        let Ok(doc) = Doc::parse(&path.display().to_string(), &text, "") else { return };
+        let mut reader = Reader::new(&doc);
+        for (name, typed) in [("plants", &mut self.plants), ("mute", &mut self.mute)] {
+            let recorded = reader.many("expect", name);
+            typed.retain(|word| !recorded.contains(word));
+            typed.splice(..0, recorded);
+        }
+        let mut recorded: Vec<_> =
+            reader.many("expect", "sets").iter().filter_map(|set| split_setting(set)).collect();
+        recorded.retain(|(key, _)| self.sets.iter().all(|(typed, _)| typed != key));
+        self.sets.splice(..0, recorded);
+        if self.interleaving == 0 {
+            let weave = reader.one("expect", "weave").and_then(|text| text.parse().ok());
+            self.interleaving = weave.unwrap_or(0);
+        }
+    }
+
+    /// Refuses a plan from a pipe whose injected bugs or settings [`Changes::apply_plan`] could not apply.
+    pub(crate) fn check_plan_applied(&self, expect: &Expect) -> Result<(), Error> {
+        let is_set = |set: &String| {
+            split_setting(set)
+                .is_some_and(|(key, _)| self.sets.iter().any(|(typed, _)| *typed == key))
+        };
+        let applied = expect.plants.iter().all(|plant| self.plants.contains(plant))
+            && expect.sets.iter().all(is_set);
+        if applied || self.faults_only {
+            return Ok(());
+        }
+        Err(Error::usage(
+            "--plan: a plan with injected bugs or settings has to be a regular file; save it to one, or pass \
+             --faults-only",
+        ))
+    }
+
+    /// As they are typed, with a leading space before each.
+    pub fn typed(&self) -> String {
+        self.arguments().iter().map(|a| format!(" {}", quoted(a))).collect()
+    }
+
+    /// As a child process receives them.
+    pub fn arguments(&self) -> Vec<String> {
+        let mut out = Vec::new();
+        let mut add = |name: &str, value: String| out.extend([name.to_string(), value]);
+        for (key, value) in &self.sets {
+            add("--set", format!("{key}={value}"));
+        }
+        if let Some(plan) = &self.plan {
+            add("--plan", plan.display().to_string());
+        }
+        for plant in &self.plants {
+            add("--plant", plant.clone());
+        }
+        for check in &self.mute {
+            add("--mute", check.clone());
+        }
+        if self.interleaving != 0 {
+            add("--interleaving", self.interleaving.to_string());
+        }
+        if let Some(branch) = self.branch {
+            add("--branch", branch.to_string());
+        }
+        out.extend((self.faults_only && self.plan.is_some()).then(|| "--faults-only".to_string()));
+        out
+    }
+}
+
+/// Splits `KEY=VALUE`.
+pub(crate) fn split_setting(set: &str) -> Option<(String, String)> {
+    set.split_once('=').map(|(key, value)| (key.to_string(), value.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_printed_can_be_pasted() {
+        let changes = Changes {
+            sets: vec![("election_timeout".into(), "1 s..2 s".into())],
+            plants: vec!["vote_before_fsync".into()],
+            interleaving: 3,
+            ..Changes::default()
+        };
+        let typed = " --set 'election_timeout=1 s..2 s' --plant vote_before_fsync --interleaving 3";
+        assert_eq!(changes.typed(), typed);
+    }
+}

@@ -1,0 +1,105 @@
+//! The error of everything that runs seeds: a message and the exit code that it stands for.
+
+use std::fmt;
+use std::path::Path;
+
+use host::text::Unread;
+use seed::doc::Problem;
+use seed::outcome::exit;
+
+use crate::library::LoadError;
+
+/// Why an operation ended without a verdict.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Error {
+    /// The exit code.
+    pub code: i32,
+    /// The message for the user.
+    pub text: String,
+}
+
+impl Error {
+    /// An error with this exit code.
+    pub fn new(code: i32, text: impl Into<String>) -> Error {
+        Error { code, text: text.into() }
+    }
+
+    /// An argument is wrong.
+    pub fn usage(text: impl Into<String>) -> Error {
+        Error { code: exit::USAGE, text: text.into() }
+    }
+
+    /// An input file is wrong.
+    pub fn data(text: impl Into<String>) -> Error {
+        Error { code: exit::DATA, text: text.into() }
+    }
+
+    /// A run has no outcome: its input is wrong, or the simulator itself failed.
+    pub fn unrun(what: &str, why: String) -> Error {
+        let own = why.starts_with(seed::run::PANICKED) || why.starts_with(seed::run::NO_THREAD);
+        let code = if own { exit::IO } else { exit::DATA };
+        Error { code, text: format!("{what}: {why}") }
+    }
+
+    /// A file could not be read or written.
+    pub fn io(path: &Path, error: &std::io::Error) -> Error {
+        Error { code: exit::IO, text: format!("{}: {error}", path.display()) }
+    }
+
+    /// A file could not be read, or is no text.
+    pub fn input(path: &Path, error: &std::io::Error) -> Error {
+        match error.kind() {
+            std::io::ErrorKind::InvalidData => Error::data(format!("{}: {error}", path.display())),
+            _ => Error::io(path, error),
+        }
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl From<Unread> for Error {
+    fn from(why: Unread) -> Error {
+        match why {
+            Unread::Io(text) => Error { code: exit::IO, text },
+            Unread::Data(problem) => Error::data(problem.to_string()),
+        }
+    }
+}
+
+impl From<LoadError> for Error {
+    fn from(error: LoadError) -> Error {
+        match error {
+            LoadError::Usage(text) => Error::usage(text),
+            LoadError::Data(problems) => Error::data(join(&problems)),
+            LoadError::Io(text) => Error { code: exit::IO, text },
+        }
+    }
+}
+
+/// Problems as one text, one a line.
+pub fn join(problems: &[Problem]) -> String {
+    problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("\nerror: ")
+}
+
+/// The worst of several exit codes: the lowest that is not zero.
+pub fn worst(codes: impl IntoIterator<Item = i32>) -> i32 {
+    codes.into_iter().filter(|c| *c != exit::OK).min().unwrap_or(exit::OK)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_failure_wins() {
+        assert_eq!(worst([0, 5, 2, 8]), 2);
+        assert_eq!(worst([0, 0]), 0);
+    }
+}

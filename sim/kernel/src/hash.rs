@@ -1,0 +1,54 @@
+//! Hashes that identify what results depend on: files, scenarios and this executable.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::sync::OnceLock;
+
+use seed::digest::Digest;
+use seed::history::Trace;
+use seed::run::Options;
+use seed::scenario::Scenario;
+
+/// A hash of the bytes, as 16 hexadecimal digits.
+pub fn short_hash(bytes: &[u8]) -> String {
+    let mut digest = Digest::default();
+    digest.add(|b| b.extend_from_slice(bytes));
+    digest.hex()[..16].to_string()
+}
+
+/// A digest of the scenario's values whose keys `wanted` selects.
+pub(crate) fn scenario_digest(scenario: &Scenario, wanted: impl Fn(&str) -> bool) -> Digest {
+    let mut digest = Digest::default();
+    for entry in scenario.effective.iter().filter(|entry| wanted(&entry.key)) {
+        digest.add(|b| b.extend_from_slice(format!("{}={}", entry.key, entry.value).as_bytes()));
+    }
+    digest
+}
+
+/// A hash of everything that a run reads besides its seed: the scenario's values, the plan and the options.
+pub fn inputs_hash(scenario: &Scenario, options: &Options) -> String {
+    let mut digest = scenario_digest(scenario, |_| true);
+    let Options { weave, plants, mute, plan, branch, explore, .. } = options;
+    let covers = if options.trace == Trace::Short { " coverage" } else { "" };
+    let changed = format!("{weave} {plants:?} {mute:?} {plan:?} {branch:?} {explore:?}{covers}");
+    digest.add(|b| b.extend_from_slice(changed.as_bytes()));
+    digest.hex()[..16].to_string()
+}
+
+/// A hash of this executable. The version alone does not change during development.
+pub fn build_hash() -> io::Result<String> {
+    static HASH: OnceLock<String> = OnceLock::new();
+    if let Some(hash) = HASH.get() {
+        return Ok(hash.clone());
+    }
+    let mut file = File::open(std::env::current_exe()?)?;
+    let mut digest = Digest::default();
+    let mut buffer = vec![0; 1 << 20];
+    loop {
+        let n = file.read(&mut buffer)?;
+        if n == 0 {
+            return Ok(HASH.get_or_init(|| digest.hex()).clone());
+        }
+        digest.add(|b| b.extend_from_slice(&buffer[..n]));
+    }
+}

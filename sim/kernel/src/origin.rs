@@ -1,0 +1,130 @@
+//! The build and scenario under which a failure was recorded. A seed denotes a run only together with
+//! these: after any change the same seed is a different run, and its passing does not show that the
+//! failure was fixed.
+//!
+//! Failure output, JUnit, results and plans name the origin, and a replay under another origin says so.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use seed::scenario::Scenario;
+use serde::Serialize;
+
+use crate::error::Error;
+use crate::files::write_atomically;
+use crate::hash::{build_hash, scenario_digest};
+
+/// The first line of the file that accompanies a list of failed seeds.
+const FILE_HEADER: &str = "origin 1";
+
+/// What a run depends on besides its seed and options.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Origin {
+    /// The version of Wavetank.
+    pub version: String,
+    /// A hash of the executable, because the version does not change during development.
+    pub build: String,
+    /// A hash of every value of the scenario and its profile, after `--set`.
+    pub scenario: String,
+}
+
+impl Origin {
+    /// The origin of a run of the scenario by this executable.
+    pub fn here(scenario: &Scenario) -> Origin {
+        let values = scenario_digest(scenario, |_| true);
+        let version = env!("CARGO_PKG_VERSION").to_string();
+        let build = build_hash().map_or("unknown".to_string(), |hash| hash[..16].to_string());
+        Origin { version, build, scenario: values.hex()[..16].to_string() }
+    }
+
+    /// The origin in the `[envelope]` of a plan. Plans of earlier versions name no build.
+    pub fn of_plan(envelope: &BTreeMap<String, String>) -> Origin {
+        let part = |name| envelope.get(name).map_or("unknown", String::as_str).to_string();
+        Origin { version: part("tool"), build: part("build"), scenario: part("scenario") }
+    }
+
+    /// The form that `--recorded-by` takes.
+    pub fn token(&self) -> String {
+        format!("{}:{}:{}", self.version, self.build, self.scenario)
+    }
+
+    /// Parses a [`token`](Origin::token).
+    pub fn parse(token: &str) -> Result<Origin, String> {
+        let parts: Vec<String> = token.split(':').map(str::to_string).collect();
+        let [version, build, scenario] = parts
+            .try_into()
+            .map_err(|_| format!("`{token}` is not VERSION:BUILD:SCENARIO_HASH"))?;
+        Ok(Origin { version, build, scenario })
+    }
+
+    /// The warning for `what`, a failure that was recorded under this origin and did not recur `here`.
+    pub fn not_reproduced(&self, what: &str, here: &Origin) -> String {
+        let other_build = (&self.version, &self.build) != (&here.version, &here.build);
+        let changed = match (other_build, self.scenario != here.scenario) {
+            (true, false) => "another build",
+            (false, true) => "another version of the scenario",
+            (true, true) => "another build and another version of the scenario",
+            (false, false) => {
+                return format!(
+                    "warning: {what} did not recur, though the build and the scenario are the same\n  \
+                     Check options such as --plant, and check determinism with `verify`.\n"
+                );
+            }
+        };
+        format!(
+            "warning: {what} was recorded with {changed}, and did not recur here\n  \
+             recorded  {self}\n  \
+             here      {here}\n  \
+             Any change can make it a different run, so this alone does not show that the failure is fixed.\n"
+        )
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "version {}, build {}, scenario {}", self.version, self.build, self.scenario)
+    }
+}
+
+/// A list of seeds holds nothing but seeds, so that scripts can read it. Its origins are in `FILE.origin`.
+fn file_beside(seeds: &Path) -> PathBuf {
+    seeds.with_added_extension("origin")
+}
+
+/// Writes the origins of a list of seeds, a line per scenario. Does nothing if the list is a pipe or a
+/// device.
+pub fn write_beside<'a>(
+    seeds: &Path,
+    origins: impl Iterator<Item = (&'a str, &'a Origin)>,
+) -> Result<(), Error> {
+    if !seeds.symlink_metadata().is_ok_and(|file| file.is_file()) {
+        return Ok(());
+    }
+    let line = |(name, origin): (&str, &Origin)| format!("{} {name}\n", origin.token());
+    let lines: String = origins.map(line).collect();
+    write_atomically(&file_beside(seeds), &format!("{FILE_HEADER}\n{lines}"))
+}
+
+/// The origins of a list of seeds by scenario; empty if it has none, like a list written by hand.
+pub(crate) fn read_beside(seeds: &Path) -> Result<BTreeMap<String, Origin>, Error> {
+    let path = file_beside(seeds);
+    if !path.is_file() {
+        return Ok(BTreeMap::new());
+    }
+    let invalid =
+        |number: u64, why: &str| Error::data(format!("{}:{number}: {why}", path.display()));
+    let text = host::text::read(&path)?;
+    let mut lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
+    if lines.next().is_none_or(|(_, header)| header != FILE_HEADER) {
+        let why =
+            format!("expected `{FILE_HEADER}`; use the version that wrote this file, or delete it");
+        return Err(invalid(1, &why));
+    }
+    let entry = |(number, line): (u64, &str)| {
+        let (token, name) = line.split_once(' ').unwrap_or((line, ""));
+        Ok((name.to_string(), Origin::parse(token).map_err(|why| invalid(number, &why))?))
+    };
+    lines.map(entry).collect()
+}

@@ -1,0 +1,273 @@
+//! Which seeds a sweep is about: a half-open range, or one shard of it. Shard i of n holds the seeds that
+//! leave the remainder i - 1 when divided by n, so shards of any range are alike in size and in what they
+//! meet, and a longer range adds seeds to a shard and moves none. Left out: contiguous shards, which would
+//! change with every other end of the range.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use seed::registry::unknown;
+
+/// Shards at most.
+const SHARDS_MAX: u64 = 10_000;
+
+/// One of several machines that share a sweep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Shard {
+    /// Which one, from 1.
+    pub number: u64,
+    /// Of how many.
+    pub of: u64,
+}
+
+/// The whole sweep is its only shard.
+impl Default for Shard {
+    fn default() -> Shard {
+        Shard { number: 1, of: 1 }
+    }
+}
+
+impl fmt::Display for Shard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.number, self.of)
+    }
+}
+
+/// Seeds of a range that belong to a shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Seeds {
+    /// The range, half-open.
+    pub range: Range<u64>,
+    /// The shard.
+    pub shard: Shard,
+    /// These alone, where a file lists them; all are in the range and of the shard.
+    pub listed: Option<Arc<BTreeSet<u64>>>,
+}
+
+impl From<Range<u64>> for Seeds {
+    fn from(range: Range<u64>) -> Seeds {
+        Seeds::of(range, Shard::default())
+    }
+}
+
+impl fmt::Display for Seeds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}..{}", self.range.start, self.range.end)?;
+        if self.listed.is_some() {
+            f.write_str(" as listed")?;
+        }
+        if self.shard.of > 1 { write!(f, " shard {}", self.shard) } else { Ok(()) }
+    }
+}
+
+impl Seeds {
+    /// A shard of a range.
+    pub fn of(range: Range<u64>, shard: Shard) -> Seeds {
+        Seeds { range, shard, listed: None }
+    }
+
+    /// A shard of the seeds that a text lists for a scenario: a seed on each line, with the scenario's name
+    /// behind it or none. An error has the number of its line.
+    pub(crate) fn listed(text: &str, scenario: &str, shard: Shard) -> Result<Seeds, String> {
+        let mut all = BTreeSet::new();
+        for (number, line) in (1..).zip(text.lines()) {
+            let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+            let Some(seed) = words.next() else { continue };
+            let seed = self::seed(seed).map_err(|why| format!("{number}: {why}"))?;
+            let name = words.next();
+            if seed == u64::MAX || name.is_some_and(|name| name.parse::<u64>().is_ok()) {
+                return Err(format!("{number}: a line has one seed, below {}", u64::MAX));
+            }
+            all.extend(name.is_none_or(|name| name == scenario).then_some(seed));
+        }
+        all.retain(|seed| seed % shard.of == shard.number - 1);
+        let range = all.first().zip(all.last()).map_or(0..0, |(first, last)| *first..last + 1);
+        Ok(Seeds { range, shard, listed: Some(Arc::new(all)) })
+    }
+
+    /// The first seed that is not below `from`.
+    pub fn next(&self, from: u64) -> Option<u64> {
+        if let Some(listed) = &self.listed {
+            return listed.range(from..).next().copied();
+        }
+        let from = from.max(self.range.start);
+        let Shard { number, of } = self.shard;
+        let ahead = (number - 1 + of - from % of) % of;
+        from.checked_add(ahead).filter(|seed| *seed < self.range.end)
+    }
+
+    /// Whether it is one of them.
+    pub fn contains(&self, seed: u64) -> bool {
+        self.next(seed) == Some(seed)
+    }
+
+    /// How many there are.
+    pub fn count(&self) -> u64 {
+        if let Some(listed) = &self.listed {
+            return listed.len() as u64;
+        }
+        let first = self.next(self.range.start);
+        first.map_or(0, |first| (self.range.end - first).div_ceil(self.shard.of))
+    }
+}
+
+/// Compares the scenario names in a seed list with the scenarios that are `swept` and those that are
+/// `known`. It is an error if the list names a scenario that does not exist and has no seed for a swept one.
+/// Otherwise the result may be a warning about lines that are skipped: one list often serves a job for each
+/// scenario. Both begin with a line number.
+pub(crate) fn check_names(
+    text: &str,
+    swept: &[String],
+    known: &[String],
+) -> Result<Option<String>, String> {
+    let mut any_swept = false;
+    let mut others = Vec::new();
+    for (number, line) in (1u64..).zip(text.lines()) {
+        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+        match (words.next(), words.next()) {
+            (None, _) => {}
+            (_, Some(name)) if swept.iter().all(|s| s != name) => others.push((number, name)),
+            _ => any_swept = true,
+        }
+    }
+    let misspelt = others.iter().find(|(_, name)| known.iter().all(|k| k != name));
+    let misspelt = misspelt.map(|(number, name)| {
+        let names = swept.iter().chain(known).map(String::as_str);
+        format!("{number}: {}", unknown("scenario", name, names))
+    });
+    match (misspelt, others.first()) {
+        (Some(misspelt), _) if !any_swept => Err(misspelt),
+        (None, Some((number, name))) if !any_swept => Ok(Some(format!(
+            "{number}: this seed is for `{name}`, and no line is for `{}`; `sweep all` runs all listed seeds",
+            swept.join("`, `")
+        ))),
+        (misspelt, _) => Ok(misspelt),
+    }
+}
+
+/// The seed that was asked for, else that of the environment, else 0.
+pub(crate) fn seed_or_default(given: Option<u64>) -> Result<u64, String> {
+    match (given, std::env::var("MADSIM_TEST_SEED")) {
+        (Some(seed), _) => Ok(seed),
+        (None, Ok(text)) => seed(&text).map_err(|why| format!("MADSIM_TEST_SEED: {why}")),
+        (None, Err(_)) => Ok(0),
+    }
+}
+
+/// Parses `7` or `0x1f`.
+pub fn seed(text: &str) -> Result<u64, String> {
+    let text = text.trim();
+    let clean: String = text.chars().filter(|c| *c != '_').collect();
+    let parsed = match clean.strip_prefix("0x") {
+        Some(hex) => u64::from_str_radix(hex, 16),
+        None => clean.parse(),
+    };
+    parsed.map_err(|_| format!("`{text}` is not a seed: a whole number from 0 to {}", u64::MAX))
+}
+
+/// Parses `A..B`, half-open.
+pub fn seeds(text: &str) -> Result<Range<u64>, String> {
+    let Some((from, to)) = text.split_once("..") else {
+        return Err(format!("`{text}` is not a range of seeds; write for example 0..200"));
+    };
+    if to.starts_with('=') {
+        return Err("seeds are half-open: A..B runs A up to but not including B".to_string());
+    }
+    let from = seed(from)?;
+    let to = seed(to)?;
+    if from >= to {
+        return Err(format!("{from}..{to} holds no seed; B must be greater than A"));
+    }
+    Ok(from..to)
+}
+
+/// Parses `1/4`.
+pub fn shard(text: &str) -> Result<Shard, String> {
+    let wrong =
+        || format!("`{text}` is not a shard; write I/N with I from 1 to N, for example 1/4");
+    let (number, of) = text.split_once('/').ok_or_else(wrong)?;
+    let number: u64 = number.trim().parse().map_err(|_| wrong())?;
+    let of: u64 = of.trim().parse().map_err(|_| wrong())?;
+    if of > SHARDS_MAX {
+        return Err(format!("{of} shards; there may be {SHARDS_MAX}"));
+    }
+    if number == 0 || number > of { Err(wrong()) } else { Ok(Shard { number, of }) }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn all(seeds: &Seeds) -> Vec<u64> {
+        let mut out = Vec::new();
+        let mut from = 0;
+        while let Some(seed) = seeds.next(from) {
+            out.push(seed);
+            from = seed + 1;
+        }
+        out
+    }
+
+    #[test]
+    fn a_file_lists_seeds_of_one_scenario_or_of_any() {
+        let listed = |text| Seeds::listed(text, "swarm", Shard::default());
+        let seeds = listed("# failed\r\n61 swarm\r\n\r\n 7\n9 other\n0x10 # old\n7\n").unwrap();
+        assert_eq!((all(&seeds), seeds.count(), seeds.contains(8)), (vec![7, 16, 61], 3, false));
+        assert_eq!(listed("").unwrap().count(), 0);
+        assert!(listed("1\nx").unwrap_err().starts_with("2: `x` is not a seed"));
+        assert!(listed("1 2 3").unwrap_err().contains("one seed"));
+    }
+
+    #[test]
+    fn a_list_that_names_no_scenario_is_refused() {
+        let check = |text| check_names(text, &["tiny".into()], &["swarm".into()]);
+        assert_eq!(check("# none failed\n"), Ok(None));
+        assert_eq!(check("3 swarm\n4 tiny\n"), Ok(None));
+        assert_eq!(check("3 swarm\n4\n"), Ok(None));
+        let misspelt = "2: no scenario `tniy`; did you mean `tiny`?".to_string();
+        assert_eq!(check("3 swarm\n5 tniy\n"), Err(misspelt.clone()));
+        assert_eq!(check("3 tiny\n5 tniy\n"), Ok(Some(misspelt)));
+        assert!(check("\n3 swarm\n").unwrap().unwrap().starts_with("2: this seed is for `swarm`"));
+    }
+
+    #[test]
+    fn shards_are_counted_from_one() {
+        assert_eq!(shard("1/4"), Ok(Shard { number: 1, of: 4 }));
+        for wrong in ["0/4", "5/4", "1", "1/0", "a/b", "1/99999", ""] {
+            assert!(shard(wrong).is_err(), "{wrong}");
+        }
+        let seeds = Seeds::of(10..20, shard("2/4").unwrap());
+        assert_eq!(all(&seeds), [13, 17]);
+        assert_eq!(seeds.to_string(), "10..20 shard 2/4");
+        assert_eq!(Seeds::from(3..5).to_string(), "3..5");
+    }
+
+    proptest! {
+        #[test]
+        fn shards_share_a_range_and_nothing_else(from in 0u64..99, len in 1u64..99, of in 1u64..9) {
+            let range = from..from + len;
+            let mut union = Vec::new();
+            for number in 1..=of {
+                let seeds = Seeds::of(range.clone(), Shard { number, of });
+                let mine = all(&seeds);
+                prop_assert_eq!(mine.len() as u64, seeds.count());
+                prop_assert!(mine.iter().all(|s| seeds.contains(*s)));
+                union.extend(mine);
+            }
+            union.sort_unstable();
+            prop_assert_eq!(union, range.collect::<Vec<_>>());
+        }
+
+        #[test]
+        fn the_last_seeds_there_are(number in 1u64..5) {
+            let seeds = Seeds::of(u64::MAX - 9..u64::MAX, Shard { number, of: 4 });
+            prop_assert_eq!(all(&seeds).len() as u64, seeds.count());
+        }
+    }
+}

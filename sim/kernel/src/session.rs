@@ -1,0 +1,174 @@
+//! A [`Session`] turns names into things that can run: scenarios, plans and run options. Names are checked
+//! before the first run, so a typo is a usage error with a suggestion and not the failure of every seed.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use host::settings::nearest;
+use host::text::{self, is_toml};
+use seed::history::Trace;
+use seed::plan::Plan;
+use seed::registry::Registry;
+use seed::run::Options;
+use seed::scenario::Scenario;
+
+use crate::changes::Changes;
+use crate::error::{Error, join};
+use crate::library::Library;
+use crate::seeds::seed_or_default;
+
+/// The registry, the scenario library, and where diagnostics go.
+pub struct Session {
+    /// All words.
+    pub registry: &'static Registry,
+    /// All scenarios.
+    pub library: Library,
+    pub(crate) notes: fn(&str),
+}
+
+impl Session {
+    /// Looks for scenarios from the current folder upwards.
+    pub fn new(registry: &'static Registry) -> Session {
+        Session { registry, library: Library::find(registry), notes: |_| {} }
+    }
+
+    /// Sends diagnostics, and whatever worker processes print, to `notes`. By default they are dropped.
+    pub fn with_notes(self, notes: fn(&str)) -> Session {
+        Session { notes, ..self }
+    }
+
+    /// Reports a diagnostic: one or more whole lines.
+    pub fn note(&self, text: &str) {
+        (self.notes)(text);
+    }
+
+    /// The project's folder, or the current one.
+    pub fn root(&self) -> PathBuf {
+        self.library.root().map_or_else(|| PathBuf::from("."), Path::to_path_buf)
+    }
+
+    /// Where something is kept that nobody gave a place: where `WAVETANK_STATE` says, else in the project's
+    /// `target`, else with what this user's other programs keep. Never in the folder that it is called in.
+    pub fn state(&self, what: &str) -> PathBuf {
+        let said = |name| std::env::var_os(name).filter(|said| !said.is_empty()).map(PathBuf::from);
+        let project = || self.library.root().map(|root| root.join("target"));
+        let users = || {
+            let home = || std::env::home_dir().map(|home| home.join(".local/state"));
+            // By its rules a path that depends on where one stands does not count.
+            let state = said("XDG_STATE_HOME").filter(|dir| dir.is_absolute()).or_else(home);
+            state.unwrap_or_else(std::env::temp_dir).join("wavetank")
+        };
+        let told = said("WAVETANK_STATE").and_then(|dir| std::path::absolute(dir).ok());
+        // The release kept it where it was called in; what was begun there goes on.
+        let begun = || Some(PathBuf::from("target")).filter(|dir| dir.join(what).is_dir());
+        told.or_else(project).or_else(begun).unwrap_or_else(users).join(what)
+    }
+
+    /// A scenario with values from the command line.
+    pub fn scenario(&self, name: &str, sets: &[(String, String)]) -> Result<Arc<Scenario>, Error> {
+        Ok(Arc::new(self.library.load(name, sets)?))
+    }
+
+    /// The cure of a scenario, if it names one.
+    pub fn cure(&self, scenario: &Scenario) -> Result<Option<Arc<Scenario>>, Error> {
+        let cure = scenario.shows.as_ref().and_then(|s| s.cure.as_deref());
+        cure.map(|name| self.scenario(name, &[])).transpose()
+    }
+
+    /// Whether the scenario, which was asked for by this name or path, is the `cure` of the one it is `like`.
+    pub fn is_cure(&self, asked: &str, scenario: &Scenario) -> bool {
+        let like = &scenario.head.like.0;
+        let file = if is_toml(like) { like.clone() } else { format!("{like}.toml") };
+        let beside = Path::new(asked).with_file_name(file);
+        let base = if is_toml(asked) && beside.is_file() {
+            beside.display().to_string()
+        } else {
+            like.clone()
+        };
+        let cure = self.scenario(&base, &[]).and_then(|base| self.cure(&base));
+        !like.is_empty()
+            && cure.is_ok_and(|cure| cure.is_some_and(|cure| cure.name == scenario.name))
+    }
+
+    /// Options of a run with these changes. Without a seed that was typed, it is the plan's, else that of
+    /// the environment, else 0.
+    pub fn options(
+        &self,
+        scenario: &Scenario,
+        seed: Option<u64>,
+        changes: &Changes,
+        trace: Trace,
+    ) -> Result<Options, Error> {
+        let node = self.registry.node(&scenario.cluster.node.0).expect("resolved");
+        for word in &changes.plants {
+            let plants = node.plants.iter().map(|p| p.0);
+            known(word, plants, &format!("node `{}` has no plant", node.word))?;
+        }
+        for word in &changes.mute {
+            known(word, self.registry.checks.iter().map(|c| c.word), "there is no check")?;
+        }
+        let plan = changes.plan.as_deref().map(|path| self.plan(path, scenario)).transpose()?;
+        if let Some(expect) = plan.as_ref().and_then(|plan| plan.expect.as_ref()) {
+            changes.check_plan_applied(expect)?;
+        }
+        let planned = plan.as_ref().and_then(|p| p.seed);
+        let planned_branch = plan.as_ref().and_then(|p| p.branch);
+        let seed = seed_or_default(seed.or(planned)).map_err(Error::usage)?;
+        Ok(Options {
+            weave: changes.interleaving,
+            plants: changes.plants.clone(),
+            mute: changes.mute.clone(),
+            trace,
+            plan,
+            branch: changes.branch.or(planned_branch),
+            ..Options::seed(seed)
+        })
+    }
+
+    /// A plan file, which must be of this scenario if it says of which it is.
+    pub fn plan(&self, path: &Path, scenario: &Scenario) -> Result<Plan, Error> {
+        let name = path.display().to_string();
+        let text = text::read(path)?;
+        let plan = Plan::parse(&name, &text, self.registry, scenario.cluster.hosts);
+        let plan = plan.map_err(|p| Error::data(join(&p)))?;
+        match &plan.scenario {
+            Some(of) if *of != scenario.name => Err(Error::data(format!(
+                "{name}: plan.scenario: this is a plan of `{of}`, not of `{}`",
+                scenario.name
+            ))),
+            _ => Ok(plan),
+        }
+    }
+}
+
+/// Refuses a word that is not among those there are.
+pub fn known<'a>(
+    word: &str,
+    words: impl IntoIterator<Item = &'a str>,
+    complaint: &str,
+) -> Result<(), Error> {
+    let words: Vec<&str> = words.into_iter().collect();
+    if words.contains(&word) {
+        return Ok(());
+    }
+    let hint = match nearest(word, words.iter().copied()) {
+        Some(near) => format!("; did you mean `{near}`?"),
+        None if words.is_empty() => "; there are none".to_string(),
+        None => format!("; there are: {}", words.join(", ")),
+    };
+    Err(Error::usage(format!("{complaint} `{word}`{hint}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use seed::outcome::exit;
+
+    use super::*;
+
+    #[test]
+    fn unknown_words_name_the_nearest() {
+        let error = known("vote_befor_fsync", ["vote_before_fsync"], "no plant").unwrap_err();
+        assert_eq!(error.code, exit::USAGE);
+        assert!(error.text.contains("did you mean `vote_before_fsync`?"), "{}", error.text);
+    }
+}

@@ -1,0 +1,76 @@
+//! A sweep runs one scenario under many seeds, on all CPUs.
+//!
+//! ```
+//! use kernel::registry::{Registry, node};
+//! use kernel::session::Session;
+//! use kernel::sweep::{Directory, Sweep, SweepConfig};
+//!
+//! const SCENARIO: &str = r#"
+//! title = "Five servers elect a leader"
+//! about = "At most one server may lead in each term."
+//! profile = "ssd_lan"
+//! duration = "10s"
+//! cluster = { node = "elector", hosts = 5 }
+//! workload = [{ kind = "await_leader", lasts = "2s" }]
+//! check.always = ["election_safety"]
+//! "#;
+//!
+//! let registry = Registry {
+//!     nodes: vec![node("elector", "Raft elections.", elector::PLANTS, elector::EVENTS,
+//!                      elector::Config::validate, elector::run)],
+//!     workloads: workloads::words(),
+//!     checks: checks::words(),
+//!     scenarios: vec![("election", SCENARIO)],
+//!     profiles: vec![("ssd_lan", include_str!("../../profiles/ssd_lan.toml"))],
+//!     ..Registry::default()
+//! };
+//! let session = Session::new(kernel::run::leak(registry));
+//!
+//! let directory = std::env::temp_dir().join(format!("sweep-{}", std::process::id()));
+//! let mut config = SweepConfig::new("election");
+//! config.seeds = Some(0..20);
+//! config.directory = Directory::At(directory.clone());
+//! let result = Sweep::new(&session, config)?.run()?;
+//!
+//! assert_eq!(result.tally.passed(), 20);
+//! assert_eq!(result.exit_code(), 0);
+//! # std::fs::remove_dir_all(directory)?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! Every finished seed is stored at once, so running an interrupted sweep again continues it, with the same
+//! result as an uninterrupted one. Every seed that fails, and one in twenty of the others, is run twice and
+//! counts as finished only after its second run. The scenario's [kept plans](crate::kept) are replayed
+//! first; one that still fails fails the sweep.
+//!
+//! Seeds run on threads unless [`Workers::isolation`] asks for processes, as the command line does.
+
+pub mod batch;
+mod commands;
+mod config;
+pub mod coverage;
+mod directory;
+mod envelope;
+pub mod kind;
+mod merge;
+mod other_build;
+mod outcome;
+mod rerun;
+mod run;
+mod runner;
+mod schedule;
+mod spec;
+mod state;
+pub mod tally;
+mod worker;
+
+pub use config::{Directory, Policy, Resume, SeedList, SweepConfig};
+pub use merge::merge;
+pub use other_build::OtherBuild;
+pub use outcome::{Gap, SweepResult};
+pub use run::{OpenSweep, Sweep, SweepHandle};
+pub use runner::{Isolation, Spent, Workers};
+pub use spec::RunSpec;
+pub use state::Event;
+pub use tally::{Tally, Tolerance};
+pub use worker::serve_if_worker;

@@ -1,0 +1,37 @@
+//! The commands that a scenario runs as programs. Results depend on the files that those name as much as on
+//! the simulator's build, so a sweep must not resume after a server was rebuilt or a client's script changed.
+//! Not covered: files that a command only opens, such as libraries and imported modules.
+
+use std::path::{Path, PathBuf};
+
+use seed::scenario::Scenario;
+
+use crate::hash::short_hash;
+
+/// The command lines of the scenario's nodes and clients.
+fn command_lines(scenario: &Scenario) -> impl Iterator<Item = &str> {
+    let is_command = |key: &str| {
+        matches!(key, "cluster.config.run" | "cluster.config.others")
+            || (key.starts_with("workload.") && key.ends_with(".run"))
+    };
+    let commands = scenario.effective.iter().filter(move |value| is_command(&value.key));
+    commands.map(|value| value.value.as_str())
+}
+
+/// Whether any node or client of the scenario is a program.
+pub fn has_programs(scenario: &Scenario) -> bool {
+    command_lines(scenario).next().is_some()
+}
+
+/// A hash of each command's program and of the files among its arguments; `None` without programs.
+pub fn fingerprint(scenario: &Scenario) -> Option<String> {
+    let files = |line: &str| {
+        let words = line.split_whitespace().skip(1).map(|word| word.trim_matches(['\'', '"']));
+        let arguments = words.map(Path::new).filter(|path| path.is_file()).map(PathBuf::from);
+        programs::find(line).into_iter().chain(arguments).collect::<Vec<_>>()
+    };
+    let contents =
+        command_lines(scenario).flat_map(files).filter_map(|file| std::fs::read(file).ok());
+    let hashes: String = contents.map(|bytes| short_hash(&bytes)).collect();
+    has_programs(scenario).then(|| short_hash(hashes.as_bytes()))
+}

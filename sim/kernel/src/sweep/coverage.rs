@@ -1,0 +1,122 @@
+//! What a sweep covers: pairs of the state of a node and the fault that met it there. A state is the node's
+//! role, alone and with each of: what it had said last, if that was just before; another fault that lay on
+//! it. So `leader, after snapshot_started` and `follower, under thread_stall` are states of any node that
+//! says such things, and no node has to list its own.
+//!
+//! Pairs are read from the trace that a story is made of, and change nothing in a run. Left out: how many
+//! pairs there could be, which nobody knows; that their number stops growing is all that says enough.
+
+use std::collections::BTreeMap;
+
+use seed::Time;
+use seed::outcome::{Line, Outcome};
+use seed::plan::Fired;
+
+use crate::result::SeedResult;
+
+/// What a node said so shortly before a fault it is still about.
+const JUST_NS: Time = 10_000_000;
+
+/// State and fault.
+pub type Pair = (String, String);
+
+/// The pairs of a run with a short trace, and when each was first reached.
+pub fn pairs(outcome: &Outcome) -> BTreeMap<Pair, Time> {
+    let mut pairs = BTreeMap::new();
+    for fault in &outcome.fired {
+        let before = &outcome.trace[..outcome.trace.partition_point(|line| line.at <= fault.at)];
+        let before = &before
+            [..before.iter().rposition(|l| l.at < fault.at || is_nodes(l)).map_or(0, |i| i + 1)];
+        for host in &fault.hosts {
+            for state in states(before, &outcome.fired, (fault, host)) {
+                pairs.entry((state, fault.kind.clone())).or_insert(fault.at);
+            }
+        }
+    }
+    pairs
+}
+
+/// Whether a node says this itself.
+fn is_nodes(line: &Line) -> bool {
+    !matches!(line.source, "fault" | "host" | "phase")
+}
+
+/// The states in which a fault found a host.
+fn states(before: &[Line], all: &[Fired], (fault, host): (&Fired, &String)) -> Vec<String> {
+    let number = host.strip_prefix('n').and_then(|n| n.parse::<usize>().ok()?.checked_sub(1));
+    let role = match number.and_then(|n| before.last()?.marks.get(n)) {
+        Some('L' | '*') => "leader",
+        Some('C' | 'c' | 'P' | 'p') => "candidate",
+        Some('#') => "down",
+        Some('~') => "standing still",
+        _ => "follower",
+    };
+    let just = before.iter().rev().take_while(|line| line.at + JUST_NS >= fault.at);
+    let said = { just }.find(|line| line.host == *host && line.source != "fault");
+    let lies_on = |other: &&Fired| {
+        let lasts = other.lasts == 0 || fault.at < other.at + other.lasts;
+        other.at < fault.at && lasts && other.hosts.contains(host)
+    };
+    let after = said.map(|line| format!("{role}, after {}", line.word));
+    let under = all.iter().filter(lies_on).map(|other| format!("{role}, under {}", other.kind));
+    [role.to_string()].into_iter().chain(after).chain(under).collect()
+}
+
+/// Pairs over many seeds.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// Seeds that reported their pairs.
+    pub seeds: u64,
+    /// In how many seeds each was reached, and the first of them.
+    pub pairs: BTreeMap<Pair, (u64, u64)>,
+    /// How many pairs there were after 10, 100, 1,000 seeds, and so on.
+    pub growth: Vec<(u64, usize)>,
+}
+
+impl Coverage {
+    /// Adds a seed, if it reports its pairs.
+    pub(super) fn add(&mut self, run: &SeedResult) {
+        let Some(pairs) = &run.coverage else { return };
+        for pair in pairs {
+            self.pairs.entry(pair.clone()).or_insert((0, run.seed)).0 += 1;
+        }
+        self.seeds += 1;
+        if self.seeds == 10 * self.growth.last().map_or(1, |(seeds, _)| *seeds) {
+            self.growth.push((self.seeds, self.pairs.len()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use host::Weight;
+
+    use super::*;
+
+    #[test]
+    fn a_state_is_a_role_with_what_was_just_said_and_what_lies_on_it() {
+        let line = |at, host: &str, word| {
+            let host = host.to_string();
+            let text = String::new();
+            let marks = vec!['.', 'L'];
+            Line { at, host, source: "raft", word, text, weight: Weight::Story, marks }
+        };
+        let fault = |kind: &str, at, lasts| Fired {
+            kind: kind.to_string(),
+            hosts: vec!["n2".to_string()],
+            at,
+            lasts,
+            ..Fired::default()
+        };
+        let trace = [line(1, "n2", "leader"), line(2 * JUST_NS, "n1", "follower")];
+        let all = [fault("pause", 0, 1), fault("thread_stall", 0, 0), fault("crash", JUST_NS, 0)];
+        let of = |before, fault: &Fired| states(before, &all, (fault, &fault.hosts[0]));
+        assert_eq!(
+            of(&trace[..1], &all[2]),
+            ["leader", "leader, after leader", "leader, under thread_stall"]
+        );
+        let later = of(&trace, &fault("crash", 2 * JUST_NS, 0));
+        assert_eq!(later, ["leader", "leader, under thread_stall", "leader, under crash"]);
+    }
+}

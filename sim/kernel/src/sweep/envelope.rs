@@ -1,0 +1,115 @@
+//! `envelope.json` of a sweep: what its results depend on, and what was asked for. Results are only continued
+//! under the same build, scenario values and options; the seeds may differ each time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::commands::fingerprint;
+use super::spec::LoadedSpec;
+use crate::error::Error;
+use crate::hash::{build_hash, scenario_digest, short_hash};
+use crate::origin::Origin;
+use crate::seeds::Seeds;
+
+/// The format that is written, and the latest that is read.
+pub const SCHEMA: u64 = 2;
+
+/// The contents of `envelope.json`. Optional fields are missing in the files of earlier versions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Envelope {
+    pub schema: u64,
+    /// The version of Wavetank.
+    pub tool: String,
+    /// A hash of the executable, followed by one of the programs under test.
+    pub program: String,
+    /// The scenario's name.
+    pub scenario: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scenario_hash: Option<String>,
+    /// A hash of each table of the scenario, to tell where two scenarios differ.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tables: Option<BTreeMap<String, String>>,
+    /// [`LoadedSpec::contents`].
+    pub contents: String,
+    /// A hash of the seeds, if they came from a list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub listed: Option<String>,
+    pub sweep: Request,
+}
+
+/// The command line of a sweep.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Request {
+    /// The scenario's name or path.
+    pub asked: String,
+    pub arguments: Vec<String>,
+    /// `A..B`.
+    pub seeds: String,
+    /// `I/N`.
+    pub shard: String,
+}
+
+impl Envelope {
+    /// The envelope of a sweep of these seeds by this executable.
+    pub fn new(loaded: &LoadedSpec, seeds: &Seeds) -> Result<Envelope, Error> {
+        fn table_of(key: &str) -> &str {
+            key.split('.').next().unwrap_or_default()
+        }
+        let scenario = &loaded.scenario;
+        let tables: BTreeSet<&str> = scenario.effective.iter().map(|e| table_of(&e.key)).collect();
+        let hash = |table: &str| {
+            let digest = scenario_digest(scenario, |key| table_of(key) == table);
+            (table.to_string(), digest.hex()[..8].to_string())
+        };
+        let mut program = build_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
+        program.extend(fingerprint(scenario));
+        Ok(Envelope {
+            schema: SCHEMA,
+            tool: env!("CARGO_PKG_VERSION").to_string(),
+            program,
+            scenario: scenario.name.clone(),
+            scenario_hash: Some(Origin::here(scenario).scenario),
+            tables: Some(tables.into_iter().map(hash).collect()),
+            contents: loaded.contents(),
+            listed: seeds
+                .listed
+                .as_ref()
+                .map(|listed| short_hash(format!("{listed:?}").as_bytes())),
+            sweep: Request {
+                asked: loaded.spec.scenario.clone(),
+                arguments: loaded.spec.arguments(),
+                seeds: format!("{:?}", seeds.range),
+                shard: seeds.shard.to_string(),
+            },
+        })
+    }
+
+    /// Whether the same executable and the same programs under test produced both.
+    pub fn same_build(&self, other: &Envelope) -> bool {
+        self.tool == other.tool && self.program == other.program
+    }
+
+    /// Whether both name the same scenario and arguments.
+    pub fn same_request(&self, other: &Envelope) -> bool {
+        self.scenario == other.scenario && self.sweep.arguments == other.sweep.arguments
+    }
+
+    /// Whether results of both may be mixed: everything but the request is the same.
+    pub fn same_inputs(&self, other: &Envelope) -> bool {
+        Envelope { sweep: other.sweep.clone(), ..self.clone() } == *other
+    }
+
+    /// The origin of the results.
+    pub fn origin(&self) -> Origin {
+        let or_unknown = |part: &str| if part.is_empty() { "unknown" } else { part }.to_string();
+        Origin {
+            version: or_unknown(&self.tool),
+            build: or_unknown(&self.program).chars().take(16).collect(),
+            scenario: or_unknown(self.scenario_hash.as_deref().unwrap_or_default()),
+        }
+    }
+}

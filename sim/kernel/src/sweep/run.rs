@@ -1,0 +1,243 @@
+//! A sweep from start to end: load the scenario, open the directory, replay kept plans, run the missing seeds.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use host::text::quoted;
+use seed::scenario::Scenario;
+
+use super::commands::has_programs;
+use super::config::{Directory, Resume, SweepConfig};
+use super::directory::{self, Opened};
+use super::envelope::Envelope;
+use super::other_build::OtherBuild;
+use super::outcome::SweepResult;
+use super::runner::Runner;
+use super::spec::LoadedSpec;
+use super::state::{Event, State};
+use crate::error::Error;
+use crate::hash::short_hash;
+use crate::kept;
+use crate::origin::Origin;
+use crate::parallel::{Stop, locked};
+use crate::result_store::{Foreign, Lines};
+use crate::seeds::Seeds;
+use crate::session::Session;
+
+/// A sweep whose scenario and options have been checked, and which has not touched any file yet.
+pub struct Sweep<'a> {
+    session: &'a Session,
+    config: SweepConfig,
+    loaded: LoadedSpec,
+    seeds: Seeds,
+}
+
+impl<'a> Sweep<'a> {
+    /// Loads the scenario and checks every name in `config`.
+    pub fn new(session: &'a Session, mut config: SweepConfig) -> Result<Sweep<'a>, Error> {
+        config.spec.changes.apply_plan();
+        let loaded = LoadedSpec::new(session, config.spec.clone())?;
+        let scenario = &loaded.scenario;
+        let seeds = match &config.list {
+            Some(list) => list.seeds(&scenario.name, config.shard)?,
+            None => Seeds::of(config.seeds.clone().unwrap_or(0..scenario.ci.seeds), config.shard),
+        };
+        Ok(Sweep { session, config, loaded, seeds })
+    }
+
+    /// The scenario, with the spec's settings.
+    pub fn scenario(&self) -> &Scenario {
+        &self.loaded.scenario
+    }
+
+    /// The seeds that the sweep is about.
+    pub fn seeds(&self) -> &Seeds {
+        &self.seeds
+    }
+
+    /// Runs the sweep to its end. Seeds that fail are no error: see [`SweepResult::exit_code`].
+    pub fn run(&self) -> Result<SweepResult, Error> {
+        let open = self.open()?;
+        open.run(&|| false, |_| {})?;
+        Ok(open.handle().finish(None))
+    }
+
+    /// Locks the directory, reads the results in it and replays the kept plans. Use this in place of
+    /// [`Sweep::run`] to watch or to stop the sweep.
+    pub fn open(&self) -> Result<OpenSweep<'_>, Error> {
+        let Sweep { session, config, loaded, seeds } = self;
+        let scenario = &loaded.scenario;
+        let dir = self.directory();
+        let foreign = match (config.resume, &config.directory) {
+            (Resume::Auto, Directory::Default) => Foreign::Replace,
+            (Resume::Auto | Resume::IfPresent, _) => Foreign::Refuse,
+            (Resume::Required, _) => Foreign::Demand,
+        };
+        let envelope = Envelope::new(loaded, seeds)?;
+        let Opened { mut ledger, mut lines, damaged, other } =
+            directory::open(&dir, &envelope, foreign)?;
+        let path = ledger.path.clone();
+        if damaged > 0 {
+            session.note(&format!(
+                "{}: {damaged} damaged lines dropped; their seeds are run again\n",
+                path.display()
+            ));
+        }
+        lines.retain(|seed, _| seeds.contains(*seed));
+        if lines.len() as u64 == seeds.count() && foreign == Foreign::Replace {
+            ledger.clear()?;
+            lines.clear();
+        }
+        let other_build = other.and_then(|stored| OtherBuild::of(&stored, &envelope));
+        if let Some(other) = &other_build {
+            self.require_complete(&dir, &lines)?;
+            session.note(&other.note(&dir, &scenario.name));
+        }
+        self.note_resumed(&path, &lines);
+
+        let asked = &loaded.spec.scenario;
+        let mut tally = config.policy.tally(seeds.shard.of, session.is_cure(asked, scenario));
+        tally.partial = seeds.listed.is_some();
+        // Plans that this build replays say nothing about the results of another.
+        let (kept, origin) = match &other_build {
+            Some(other) => (Vec::new(), other.origin.clone()),
+            None => (
+                kept::replay(session, asked, scenario, config.renew_plans)?,
+                Origin::here(scenario),
+            ),
+        };
+        let result = SweepResult {
+            kept,
+            origin: Some(origin),
+            other_build,
+            results: path,
+            ..SweepResult::new(session, loaded, seeds.clone(), tally)
+        };
+        let recorded = config.list.as_ref().and_then(|list| list.origin(&scenario.name));
+        let stored = lines.keys().copied().collect();
+        let state = State::new(result, recorded, ledger, lines);
+        Ok(OpenSweep { sweep: self, stored, state: Arc::new(Mutex::new(state)) })
+    }
+
+    pub(super) fn loaded(&self) -> &LoadedSpec {
+        &self.loaded
+    }
+
+    pub(super) fn directory(&self) -> PathBuf {
+        let name = &self.loaded.scenario.name;
+        match &self.config.directory {
+            Directory::At(dir) => dir.clone(),
+            Directory::Below(dir) => dir.join(name),
+            Directory::Default => {
+                let Seeds { range, shard, listed } = &self.seeds;
+                let mut leaf = format!("{name}-{}-{}", range.start, range.end);
+                if shard.of > 1 {
+                    leaf.push_str(&format!("-{}of{}", shard.number, shard.of));
+                }
+                let mut options = self.loaded.spec.typed();
+                options.extend(listed.iter().map(|listed| format!("{listed:?}")));
+                if !options.is_empty() {
+                    leaf.push_str(&format!("-{}", short_hash(options.as_bytes())));
+                }
+                self.session.state("sweeps").join(leaf)
+            }
+        }
+    }
+
+    fn note_resumed(&self, path: &Path, lines: &Lines) {
+        if lines.is_empty() {
+            return;
+        }
+        let total = self.seeds.count();
+        self.session.note(&format!(
+            "{}: {} of {total} seeds are there already\n",
+            path.display(),
+            lines.len()
+        ));
+        if has_programs(&self.loaded.scenario) {
+            self.session.note("  if a library or a module of the programs has changed since, delete that directory\n");
+        }
+    }
+
+    /// Refuses results of another build that lack seeds, and says how to go on.
+    fn require_complete(&self, dir: &Path, lines: &Lines) -> Result<(), Error> {
+        let Seeds { range, shard, .. } = &self.seeds;
+        let mut all = std::iter::successors(self.seeds.next(0), |seed| self.seeds.next(seed + 1));
+        let Some(first) = all.find(|seed| !lines.contains_key(seed)) else { return Ok(()) };
+        let program = self.session.registry.program();
+        let asked = quoted(&self.loaded.spec.scenario);
+        let place = dir.display().to_string();
+        let [from, merged, rest] =
+            ["", "-merged", "-rest"].map(|end| quoted(&(place.clone() + end)));
+        let mut typed = self.loaded.spec.typed();
+        if shard.of > 1 {
+            typed.push_str(&format!(" --shard {shard}"));
+        }
+        Err(Error::data(format!(
+            "{place}: holds {} of {} seeds, by another build of this program, which are not mixed with new \
+             ones\n  to sum them up as they are:  {program} merge {from} --out {merged}\n  to run the \
+             others:          {program} sweep {asked} --seeds {first}..{}{typed} --out {rest}",
+            lines.len(),
+            self.seeds.count(),
+            range.end
+        )))
+    }
+}
+
+/// A sweep that holds the lock on its directory.
+pub struct OpenSweep<'a> {
+    sweep: &'a Sweep<'a>,
+    /// The seeds whose results the directory held.
+    stored: BTreeSet<u64>,
+    state: Arc<Mutex<State>>,
+}
+
+impl OpenSweep<'_> {
+    /// How many seeds remain to be run.
+    pub fn pending(&self) -> u64 {
+        self.sweep.seeds.count() - self.stored.len() as u64
+    }
+
+    /// A handle with which any thread can take the result, also while seeds are still running.
+    pub fn handle(&self) -> SweepHandle {
+        SweepHandle(self.state.clone())
+    }
+
+    /// Runs the missing seeds until all have finished or `stop` returns true. Every finished seed is stored,
+    /// even if an error ends the sweep.
+    pub fn run(
+        &self,
+        stop: Stop<'_>,
+        observer: impl FnMut(Event<'_>) + Send + 'static,
+    ) -> Result<(), Error> {
+        let Sweep { session, config, loaded, seeds } = self.sweep;
+        locked(&self.state).observe(Box::new(observer));
+        let budget = Duration::from_secs(loaded.scenario.ci.seconds);
+        let deadline = config.time_limited.then(|| Instant::now() + budget);
+        let runner = Runner::new(session, loaded, seeds.clone(), self.stored.clone(), deadline);
+        let is_misconfigured = AtomicBool::new(false);
+        let stop_workers = || stop() || is_misconfigured.load(Ordering::SeqCst);
+        runner.run(&config.workers, &stop_workers, &mut |result| {
+            let mut state = locked(&self.state);
+            state.add(&result)?;
+            is_misconfigured.store(state.is_misconfigured(), Ordering::SeqCst);
+            Ok(())
+        })?;
+        if stop() { Ok(()) } else { locked(&self.state).complete() }
+    }
+}
+
+/// Shares the state of an [`OpenSweep`], and the lock on its directory, with another thread.
+#[derive(Clone)]
+pub struct SweepHandle(Arc<Mutex<State>>);
+
+impl SweepHandle {
+    /// Returns the result of the seeds that have finished; those that finish later are dropped. `aborted` is
+    /// the exit code of the interrupt or error that ended the sweep early, if one did.
+    pub fn finish(&self, aborted: Option<i32>) -> SweepResult {
+        locked(&self.0).close(aborted)
+    }
+}

@@ -1,0 +1,257 @@
+//! Runs the seeds of one scenario, on threads or in worker processes, and some of them twice (`rerun`,
+//! `schedule`). A worker process is replaced after a chunk of seeds, and when it would have to repeat a seed
+//! of its own.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Sender, channel};
+use std::time::{Duration, Instant};
+
+use host::unit::Size;
+use seed::outcome::Verdict;
+
+use super::commands::has_programs;
+use super::rerun;
+use super::schedule::{CHUNK, Schedule, Task};
+use super::spec::LoadedSpec;
+use super::worker::{self, Request};
+use crate::error::Error;
+use crate::parallel::{Stop, locked};
+use crate::result::SeedResult;
+use crate::seeds::Seeds;
+use crate::session::Session;
+use crate::worker::{Fleet, Heard, Launch, News, Process, Tasks};
+
+/// The wall time after which a seed without a result is ended. A real cluster takes minutes for a seed on a
+/// slow machine, and the tracer itself notices a program that spins.
+const SEED_TIMEOUT: Duration = Duration::from_secs(60);
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// Where seeds run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Isolation {
+    /// On threads of this process. A seed that aborts, overflows its stack or never yields takes the process
+    /// with it, and neither memory nor wall time is limited.
+    #[default]
+    Threads,
+    /// In copies of this executable, whose `main` must call [`serve_if_worker`](super::serve_if_worker). A
+    /// seed that kills its worker twice fails, and the sweep goes on.
+    Processes,
+}
+
+/// How many seeds run at once, where, and under which limits.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Workers {
+    /// How many seeds run at once. The default is one per CPU.
+    pub jobs: usize,
+    /// Where they run.
+    pub isolation: Isolation,
+    /// The memory that a worker process may hold. The default is 4 GiB.
+    pub memory: Size,
+    /// The wall time that a seed may take in a worker process. The default is 60 s, or 1 h with programs.
+    pub seed_timeout: Option<Duration>,
+}
+
+impl Default for Workers {
+    fn default() -> Workers {
+        let jobs = crate::parallel::jobs(None);
+        Workers { jobs, isolation: Isolation::Threads, memory: Size(4 << 30), seed_timeout: None }
+    }
+}
+
+/// What runs cost this machine. It is not part of any result, because it differs every time.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Spent {
+    /// Wall time of the longest run.
+    pub wall: Duration,
+    /// The most memory that a worker process held, in bytes.
+    pub memory: u64,
+}
+
+/// The seeds of a scenario that remain to be run.
+pub struct Runner<'a> {
+    session: &'a Session,
+    loaded: &'a LoadedSpec,
+    schedule: Mutex<Schedule<Box<SeedResult>>>,
+    deadline: Option<Instant>,
+    spent: Mutex<Spent>,
+}
+
+impl<'a> Runner<'a> {
+    /// All `seeds` that are not `done`. No first run starts after the `deadline`.
+    pub fn new(
+        session: &'a Session,
+        loaded: &'a LoadedSpec,
+        seeds: Seeds,
+        done: BTreeSet<u64>,
+        deadline: Option<Instant>,
+    ) -> Runner<'a> {
+        let schedule = Mutex::new(Schedule::new(seeds, done));
+        Runner { session, loaded, schedule, deadline, spent: Mutex::default() }
+    }
+
+    /// Runs the seeds and passes each result to `finished`, in any order. The first error stops all workers.
+    pub fn run(
+        &self,
+        workers: &Workers,
+        stop: Stop<'_>,
+        finished: &mut dyn FnMut(SeedResult) -> Result<(), Error>,
+    ) -> Result<Spent, Error> {
+        let failed = AtomicBool::new(false);
+        let stop = &|| stop() || failed.load(Ordering::SeqCst);
+        let mut first_error = None;
+        let mut receive = |news| {
+            let error = match news {
+                News::Result(result) => finished(result).err(),
+                News::Trouble(error) => Some(error),
+                News::Note(note) => return self.session.note(&note),
+            };
+            if let Some(error) = error {
+                first_error.get_or_insert(error);
+                failed.store(true, Ordering::SeqCst);
+            }
+        };
+        match workers.isolation {
+            Isolation::Threads => self.run_on_threads(workers.jobs, stop, &mut receive),
+            Isolation::Processes => {
+                Fleet { launch: self.launch(workers), jobs: workers.jobs, stop }
+                    .run(self, &mut receive);
+            }
+        }
+        first_error.map_or(Ok(*locked(&self.spent)), Err)
+    }
+
+    fn launch(&self, workers: &Workers) -> Launch {
+        let usual =
+            if has_programs(&self.loaded.scenario) { PROGRAM_TIMEOUT } else { SEED_TIMEOUT };
+        let arguments = worker::arguments(&self.loaded.spec, workers.memory);
+        Launch::new(
+            self.session,
+            arguments,
+            self.loaded.contents(),
+            workers.seed_timeout.unwrap_or(usual),
+        )
+    }
+
+    fn run_on_threads(
+        &self,
+        jobs: usize,
+        stop: Stop<'_>,
+        receive: &mut dyn FnMut(News<SeedResult>),
+    ) {
+        let (news, received) = channel();
+        std::thread::scope(|scope| {
+            for number in 0..jobs.max(1) as u64 {
+                let news = news.clone();
+                scope.spawn(move || {
+                    while !stop()
+                        && let Some(task) = self.next_task(Some(number))
+                    {
+                        let Request { seed, again } = request(&task);
+                        self.finish(
+                            &task,
+                            self.loaded.run(self.session, seed, again),
+                            number,
+                            &news,
+                        );
+                    }
+                });
+            }
+            drop(news);
+            received.into_iter().for_each(receive);
+        });
+    }
+
+    fn next_task(&self, worker: Option<u64>) -> Option<SeedTask> {
+        let late = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        locked(&self.schedule).next(worker, late)
+    }
+
+    /// Reports a task's result, or schedules the second run that it needs first.
+    fn finish(
+        &self,
+        task: &SeedTask,
+        run: SeedResult,
+        worker: u64,
+        news: &Sender<News<SeedResult>>,
+    ) {
+        let result = match task {
+            Task::First(seed) if rerun::wanted(&run) => {
+                return locked(&self.schedule).owe(*seed, Box::new(run), worker);
+            }
+            Task::First(_) => run,
+            Task::Again(owed) => rerun::compare(SeedResult::clone(&owed.first), &run),
+        };
+        let _ = news.send(News::Result(result));
+    }
+}
+
+type SeedTask = Task<Box<SeedResult>>;
+
+fn request(task: &SeedTask) -> Request {
+    match task {
+        Task::First(seed) => Request { seed: *seed, again: false },
+        Task::Again(owed) => Request { seed: owed.seed, again: true },
+    }
+}
+
+impl Tasks for Runner<'_> {
+    type Task = SeedTask;
+    type Result = SeedResult;
+    const SERVED_MAX: u32 = CHUNK;
+
+    fn next(&self, worker: &mut Option<Process>) -> Option<SeedTask> {
+        let number = worker.as_ref().map(|w| w.number);
+        let task = self.next_task(number)?;
+        if matches!(&task, Task::Again(owed) if number == Some(owed.by)) {
+            *worker = None;
+        }
+        Some(task)
+    }
+
+    fn seeds(&self, task: &SeedTask) -> Range<u64> {
+        let seed = request(task).seed;
+        seed..seed + 1
+    }
+
+    fn request(&self, task: &SeedTask, _: &Range<u64>) -> String {
+        request(task).line()
+    }
+
+    fn name(&self, _: &SeedTask, seed: u64) -> String {
+        format!("seed {seed}")
+    }
+
+    fn hear(
+        &self,
+        task: &SeedTask,
+        Heard { seed, worker, wall, answer }: Heard<'_>,
+        news: &Sender<News<SeedResult>>,
+    ) -> Result<(), Error> {
+        let run = match answer {
+            Ok(text) => {
+                let mut spent = locked(&self.spent);
+                spent.wall = spent.wall.max(wall);
+                spent.memory = spent.memory.max(worker.memory_max());
+                drop(spent);
+                let unreadable =
+                    |why| Error::data(format!("seed {seed}: the worker's answer: {why}"));
+                SeedResult::parse(&text).map_err(unreadable)?
+            }
+            Err((class, why)) => SeedResult::not_run(
+                &self.loaded.scenario.name,
+                seed,
+                Verdict::Fail,
+                Some(class),
+                &why,
+            ),
+        };
+        self.finish(task, run, worker.number, news);
+        Ok(())
+    }
+}

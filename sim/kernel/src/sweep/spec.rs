@@ -1,0 +1,214 @@
+//! What every seed of a sweep runs. The sweep, its workers and a later `merge` each load it from the same
+//! arguments, which the sweep's envelope stores.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use host::text::quoted;
+use seed::check::Property;
+use seed::history::Trace;
+use seed::outcome::{Examined, FaultTally, Verdict};
+use seed::run::Options;
+use seed::scenario::Scenario;
+
+use super::coverage;
+use crate::branch::{self, Branch};
+use crate::changes::{Changes, split_setting};
+use crate::error::Error;
+use crate::hash::inputs_hash;
+use crate::result::{BranchResult, BranchTotals, SeedResult, Sometimes};
+use crate::session::{Session, known};
+
+/// A scenario, and how each of its seeds is run.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct RunSpec {
+    /// A scenario's name, or a path that ends in `.toml`.
+    pub scenario: String,
+    /// Settings, injected bugs and the like.
+    pub changes: Changes,
+    /// A `sometimes` check and a number: a seed that reaches the check is run that many more times, with
+    /// other random streams from there on. The first branch that fails is the seed's verdict.
+    pub branch_at: Option<(String, u64)>,
+    /// Whether to count the states in which faults hit nodes.
+    pub coverage: bool,
+}
+
+impl RunSpec {
+    /// The scenario as it is.
+    pub fn new(scenario: &str) -> RunSpec {
+        RunSpec { scenario: scenario.to_string(), ..RunSpec::default() }
+    }
+
+    /// Everything but the scenario, as the arguments of `sweep`.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let mut arguments = self.changes.arguments();
+        if let Some((check, branches)) = &self.branch_at {
+            arguments.extend(
+                ["--branch-at", check, "--branches", &branches.to_string()].map(str::to_string),
+            );
+        }
+        arguments.extend(self.coverage.then(|| "--coverage".to_string()));
+        arguments
+    }
+
+    /// The arguments as they are typed, each after a space.
+    pub(crate) fn typed(&self) -> String {
+        self.arguments().iter().map(|argument| format!(" {}", quoted(argument))).collect()
+    }
+
+    /// The inverse of [`RunSpec::arguments`].
+    pub(crate) fn from_arguments(scenario: &str, arguments: &[String]) -> Option<RunSpec> {
+        let mut spec = RunSpec::new(scenario);
+        let changes = &mut spec.changes;
+        let mut arguments = arguments.iter();
+        while let Some(flag) = arguments.next() {
+            let mut value = || arguments.next().cloned();
+            match flag.as_str() {
+                "--set" => changes.sets.push(split_setting(&value()?)?),
+                "--plan" => changes.plan = Some(value()?.into()),
+                "--faults-only" => changes.faults_only = true,
+                "--plant" => changes.plants.push(value()?),
+                "--mute" => changes.mute.push(value()?),
+                // The first release stored `--weave`.
+                "--interleaving" | "--weave" => changes.interleaving = value()?.parse().ok()?,
+                "--branch" => changes.branch = Some(Branch::parse(&value()?).ok()?),
+                "--branch-at" => spec.branch_at = Some((value()?, 0)),
+                "--branches" => spec.branch_at.as_mut()?.1 = value()?.parse().ok()?,
+                "--coverage" => spec.coverage = true,
+                _ => return None,
+            }
+        }
+        Some(spec)
+    }
+}
+
+/// A [`RunSpec`] whose files have been read and whose names have been checked.
+pub(crate) struct LoadedSpec {
+    pub spec: RunSpec,
+    pub scenario: Arc<Scenario>,
+    options: Options,
+}
+
+impl LoadedSpec {
+    pub fn new(session: &Session, spec: RunSpec) -> Result<LoadedSpec, Error> {
+        let scenario = session.scenario(&spec.scenario, &spec.changes.sets)?;
+        // Coverage is computed from the lines of a short trace.
+        let trace = if spec.coverage { Trace::Short } else { Trace::Off };
+        let options = session.options(&scenario, Some(0), &spec.changes, trace)?;
+        if let Some((check, _)) = &spec.branch_at {
+            let is_sometimes = |word: &str| {
+                session.registry.check(word).is_some_and(|known| known.claim == Property::Sometimes)
+            };
+            let words = scenario.checks.iter().map(|c| c.word.as_str()).filter(|w| is_sometimes(w));
+            known(check, words, &format!("{} has no `sometimes`", scenario.name))?;
+        }
+        let options = Options { explore: spec.branch_at.clone(), ..options };
+        Ok(LoadedSpec { spec, scenario, options })
+    }
+
+    /// A hash of everything that was read: the scenario's values, the plan and the options.
+    pub fn contents(&self) -> String {
+        inputs_hash(&self.scenario, &self.options)
+    }
+
+    /// Runs a seed and its branches in this process. A `perturbed` run has other hash keys.
+    pub fn run(&self, session: &Session, seed: u64, perturbed: bool) -> SeedResult {
+        let options = Options { seed, perturbed, ..self.options.clone() };
+        let (run, branches) =
+            match branch::explore_examined(&self.scenario, session.registry, &options) {
+                Ok(explored) => explored,
+                Err(why) => {
+                    return SeedResult::not_run(
+                        &self.scenario.name,
+                        seed,
+                        Verdict::Unknown,
+                        None,
+                        &why,
+                    );
+                }
+            };
+        let mut result = SeedResult::of(&run);
+        if self.spec.coverage {
+            result.coverage = Some(coverage::pairs(&run.outcome).into_keys().collect());
+        }
+        if self.spec.branch_at.is_some() {
+            add_branches(&mut result, &branches);
+        }
+        result
+    }
+}
+
+/// Lists the branches in a seed's result. The first that failed decides its verdict.
+fn add_branches(result: &mut SeedResult, branches: &[(Branch, Examined)]) {
+    let one = |(branch, run): &(Branch, Examined)| BranchResult {
+        branch: branch.to_string(),
+        verdict: run.outcome.verdict,
+        digest: run.outcome.digest.clone(),
+    };
+    result.branches = Some(branches.iter().map(one).collect());
+    result.branched = (!branches.is_empty()).then(|| totals(branches));
+    let failed = branches.iter().filter(|(_, run)| run.outcome.failed());
+    let Some((branch, run)) = failed.min_by_key(|(_, run)| run.outcome.class.is_none()) else {
+        return;
+    };
+    result.branch = Some(branch.to_string());
+    result.verdict = run.outcome.verdict;
+    result.class = run.outcome.class;
+    result.violations = run.outcome.violations.clone();
+    let details = result.details.get_or_insert_default();
+    details.undecided = run.outcome.undecided.clone();
+    details.mistake = run.evidence.mistake.clone();
+    details.operations = run.evidence.operations.clone();
+}
+
+fn totals(branches: &[(Branch, Examined)]) -> BranchTotals {
+    let mut faults: BTreeMap<&str, FaultTally> = BTreeMap::new();
+    let mut sometimes: BTreeMap<&str, u64> = BTreeMap::new();
+    for (_, run) in branches {
+        for fault in &run.outcome.faults {
+            let none = || FaultTally { kind: fault.kind.clone(), drawn: 0, fired: 0, effects: 0 };
+            let sum = faults.entry(&fault.kind).or_insert_with(none);
+            sum.drawn += fault.drawn;
+            sum.fired += fault.fired;
+            sum.effects += fault.effects;
+        }
+        for (name, count) in &run.outcome.sometimes {
+            *sometimes.entry(name).or_default() += count;
+        }
+    }
+    let reached = |(name, count): (&str, u64)| Sometimes { name: name.to_string(), count };
+    BranchTotals {
+        faults: faults.into_values().collect(),
+        sometimes: sometimes.into_iter().map(reached).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arguments_are_read_back() {
+        let spec = RunSpec {
+            scenario: "a/b.toml".to_string(),
+            changes: Changes {
+                sets: vec![("heartbeat".into(), "a=b c".into())],
+                plan: Some("plan.toml".into()),
+                faults_only: true,
+                plants: vec!["vote_before_fsync".into(), "--set".into()],
+                mute: vec!["converged".into()],
+                interleaving: 3,
+                branch: Some(Branch::parse("1500ms:2").unwrap()),
+            },
+            branch_at: Some(("leader_changed".into(), 4)),
+            coverage: true,
+        };
+        assert_eq!(RunSpec::from_arguments("a/b.toml", &spec.arguments()), Some(spec));
+        let parse = |words: &[&str]| {
+            RunSpec::from_arguments("s", &words.iter().map(ToString::to_string).collect::<Vec<_>>())
+        };
+        assert_eq!(parse(&["--weave", "7"]).unwrap().changes.interleaving, 7);
+        assert_eq!([parse(&["--plant"]), parse(&["--unknown"])], [None, None]);
+    }
+}

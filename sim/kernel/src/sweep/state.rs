@@ -1,0 +1,149 @@
+//! The state of a running sweep. It takes results in the order in which they finish, stores each at once, and
+//! counts and reports them in the order of their seeds.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use seed::evidence::MistakeKind;
+
+use super::directory::parse_result;
+use super::outcome::SweepResult;
+use crate::error::Error;
+use crate::json;
+use crate::origin::Origin;
+use crate::result::SeedResult;
+use crate::result_store::{Lines, ResultFile};
+
+/// What a running sweep tells its caller.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Event<'a> {
+    /// The next seed in order has a result, which may be from an earlier invocation.
+    Seed {
+        /// The result.
+        result: &'a SeedResult,
+        /// The result as it is stored, without the checksum.
+        json: &'a str,
+    },
+    /// A seed has just finished.
+    Progress {
+        /// Seeds that this invocation has finished.
+        finished: u64,
+        /// Seeds that have failed so far.
+        failed: u64,
+    },
+}
+
+pub type Observer = Box<dyn FnMut(Event<'_>) + Send>;
+
+pub struct State {
+    /// Its tally holds the seeds below `next`.
+    result: SweepResult,
+    /// The origin under which listed seeds once failed.
+    recorded: Option<Origin>,
+    ledger: ResultFile,
+    /// Finished seeds that wait for an earlier one. Lines take much less memory than parsed results.
+    waiting: Lines,
+    next: u64,
+    finished: u64,
+    started: Instant,
+    /// Whether the first result was that no client succeeds. No other seed is run then.
+    is_misconfigured: bool,
+    /// Whether the result has been taken. Later seeds are dropped.
+    is_closed: bool,
+    observer: Observer,
+}
+
+impl State {
+    pub fn new(
+        result: SweepResult,
+        recorded: Option<Origin>,
+        ledger: ResultFile,
+        stored: Lines,
+    ) -> State {
+        State {
+            next: result.seeds.range.start,
+            result,
+            recorded,
+            ledger,
+            waiting: stored,
+            finished: 0,
+            started: Instant::now(),
+            is_misconfigured: false,
+            is_closed: false,
+            observer: Box::new(|_| {}),
+        }
+    }
+
+    pub fn observe(&mut self, observer: Observer) {
+        self.observer = observer;
+    }
+
+    pub fn is_misconfigured(&self) -> bool {
+        self.is_misconfigured
+    }
+
+    /// Takes the result of a seed that has just finished.
+    pub fn add(&mut self, result: &SeedResult) -> Result<(), Error> {
+        if self.is_misconfigured || self.is_closed {
+            return Ok(());
+        }
+        let line = json::to_string(result);
+        let is_first = self.result.tally.seeds == 0 && self.waiting.is_empty();
+        if is_first && result.mistake().is_some_and(|mistake| mistake.kind == MistakeKind::Setup) {
+            // It is not stored: a fix to a client's script does not change the scenario, and a resumed sweep
+            // would report the mistake again.
+            self.is_misconfigured = true;
+            self.waiting.insert(result.seed, line);
+            return Ok(());
+        }
+        self.ledger.append(&line)?;
+        self.waiting.insert(result.seed, line);
+        while let Some(next) =
+            self.result.seeds.next(self.next).filter(|s| self.waiting.contains_key(s))
+        {
+            self.count_below(next.saturating_add(1))?;
+        }
+        self.finished += 1;
+        (self.observer)(Event::Progress {
+            finished: self.finished,
+            failed: self.result.tally.failed,
+        });
+        Ok(())
+    }
+
+    /// Counts and reports the finished seeds below `end`, in order.
+    fn count_below(&mut self, end: u64) -> Result<(), Error> {
+        let later = self.waiting.split_off(&end);
+        self.next = end;
+        for (seed, line) in std::mem::replace(&mut self.waiting, later) {
+            let result = parse_result(seed, &line)?;
+            Arc::make_mut(&mut self.result.tally).add(&result);
+            (self.observer)(Event::Seed { result: &result, json: &line });
+        }
+        Ok(())
+    }
+
+    /// Counts what is left after the last seed has run, and sorts the results file.
+    pub fn complete(&mut self) -> Result<(), Error> {
+        self.count_below(u64::MAX)?;
+        let tally = Arc::make_mut(&mut self.result.tally);
+        tally.cut_short = !self.is_misconfigured && tally.seeds < self.result.seeds.count();
+        tally.partial |= self.is_misconfigured;
+        self.ledger.tidy()
+    }
+
+    /// The result so far. `aborted` is the exit code of whatever ended the sweep early.
+    pub fn close(&mut self, aborted: Option<i32>) -> SweepResult {
+        self.is_closed = true;
+        let unreadable = self.count_below(u64::MAX).err().map(|error| error.code);
+        let passed = self.result.tally.passed();
+        let origins =
+            self.recorded.as_ref().zip(self.result.origin.as_ref()).filter(|_| passed > 0);
+        let warning = origins.map(|(recorded, here)| {
+            recorded.not_reproduced(&format!("the failure of {passed} of the listed seeds"), here)
+        });
+        let elapsed = self.started.elapsed();
+        SweepResult { warning, aborted: aborted.or(unreadable), elapsed, ..self.result.clone() }
+    }
+}

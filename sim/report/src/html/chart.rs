@@ -1,0 +1,166 @@
+//! Pictures of studies on a page: the front as SVG, each cell with its intervals, and a heat map as a table.
+//! Both are drawn here, so they are there without scripts and on paper; the script only says which cell is
+//! under the pointer or has the focus.
+//!
+//! Left out: zoom. A study has some hundred cells, and its table has their figures.
+
+use kernel::study::column::figure;
+
+use super::{Html, Sheet, text};
+use crate::chart::axis::Axis;
+use crate::chart::heat::{Heat, Mark, Panel, Tile};
+use crate::chart::plane::{Plane, Spot, named, written};
+
+/// The picture, and the edges of its plane: left and right, below and above.
+const VIEW: &str = "0 0 860 400";
+const ACROSS: [f64; 2] = [70.0, 830.0];
+const UP: [f64; 2] = [350.0, 34.0];
+/// Intervals of more cells would hide each other: they are drawn for the one that is looked at.
+const WHISKERS_MAX: usize = 40;
+/// Mark, class and meaning, from the most important on.
+const KINDS: [(char, &str, &str); 4] = [
+    ('>', "best", "recommended"),
+    ('t', "today", "today"),
+    ('*', "front", "on the front"),
+    ('x', "broken", "hollow: does not hold"),
+];
+
+/// A sheet on which these pictures may stand.
+pub fn charted(sheet: Sheet) -> Sheet {
+    sheet.style(include_str!("chart.css")).script(include_str!("chart.js"))
+}
+
+/// Where values lie in the picture.
+struct Scale(Axis, [f64; 2]);
+
+impl Scale {
+    fn of(spots: &[Spot], of: fn(&Spot) -> [f64; 3], edges: [f64; 2]) -> Scale {
+        let means: Vec<f64> = spots.iter().map(|spot| of(spot)[0]).collect();
+        Scale(Axis::of(&means, &spots.iter().flat_map(of).collect::<Vec<_>>()), edges)
+    }
+
+    fn at(&self, value: f64) -> f64 {
+        let Scale(axis, [from, to]) = self;
+        (from + axis.at(value) * (to - from)).round()
+    }
+}
+
+fn path(class: &str, way: String) -> Html {
+    Html::with("path", &[("class", &class), ("d", &way)], [])
+}
+
+fn label((x, y): (f64, f64), anchor: &str, said: &str) -> Html {
+    Html::with("text", &[("x", &x), ("y", &y), ("text-anchor", &anchor)], [text(said)])
+}
+
+/// A front.
+pub fn plane(plane: &Plane) -> Html {
+    let x = Scale::of(&plane.spots, |s| s.x, ACROSS);
+    let y = Scale::of(&plane.spots, |s| s.y, UP);
+    let [left, right] = ACROSS;
+    let [below, above] = UP;
+    let mut parts = vec![
+        label((right, below + 42.0), "end", &named(&plane.names[0], &x.0)),
+        label((left, above - 18.0), "start", &named(&plane.names[1], &y.0)),
+    ];
+    for tick in x.0.ticks(10) {
+        parts.push(path("grid", format!("M{} {below}V{above}", x.at(tick))));
+        parts.push(label((x.at(tick), below + 22.0), "middle", &written(tick)));
+    }
+    for tick in y.0.ticks(7) {
+        parts.push(path("grid", format!("M{left} {}H{right}", y.at(tick))));
+        parts.push(label((left - 10.0, y.at(tick) + 4.0), "end", &written(tick)));
+    }
+    let mut spots: Vec<&Spot> = plane.spots.iter().collect();
+    // What matters lies on top.
+    spots.sort_by_key(|spot| KINDS.map(|(mark, ..)| mark != 'x' && spot.marks.contains(mark)));
+    parts.extend(spots.iter().map(|spot| dot(spot, &plane.names, (&x, &y))));
+    let class = if spots.len() > WHISKERS_MAX { "crowded" } else { "" };
+    let about =
+        format!("{} against {}; arrow keys go from cell to cell", plane.names[1], plane.names[0]);
+    let picture = Html::with(
+        "svg",
+        &[
+            ("viewBox", &VIEW),
+            ("class", &class),
+            ("tabindex", &0),
+            ("role", &"group"),
+            ("aria-label", &about),
+        ],
+        parts,
+    );
+    let there = KINDS.iter().filter(|(mark, ..)| spots.iter().any(|s| s.marks.contains(*mark)));
+    let key = Html::element(
+        "div",
+        "key",
+        there.map(|(_, class, said)| Html::element("span", class, [text(said)])),
+    );
+    let caption = Html::with("figcaption", &[("aria-live", &"polite")], []);
+    Html::element("figure", "plane", [picture, key, caption])
+}
+
+fn dot(spot: &Spot, names: &[String; 2], (x, y): (&Scale, &Scale)) -> Html {
+    let [at_x, left, right] = spot.x.map(|v| x.at(v));
+    let [at_y, low, high] = spot.y.map(|v| y.at(v));
+    let kind =
+        KINDS.iter().find(|(mark, ..)| spot.marks.starts_with(*mark)).map_or("", |kind| kind.1);
+    let told = format!(
+        "{}: {} {}, {} {}",
+        spot.name,
+        names[0],
+        figure(spot.x[0]),
+        names[1],
+        figure(spot.y[0])
+    );
+    let hollow = if spot.marks.contains('x') { "hollow" } else { "" };
+    let radius = if kind == "best" { 8 } else { 5 };
+    let inside = [
+        Html::element("title", "", [text(&told)]),
+        path("interval", format!("M{left} {at_y}H{right}M{at_x} {low}V{high}")),
+        Html::with("circle", &[("cx", &at_x), ("cy", &at_y), ("r", &radius)], []),
+    ];
+    Html::with("g", &[("class", &format!("spot {kind} {hollow}"))], inside)
+}
+
+/// A heat map, panel beside panel.
+pub fn heat(heat: &Heat) -> Html {
+    let Heat { what, x, y, .. } = heat;
+    let about = format!(
+        "{what}: {x} to the right, {y} downwards. Framed: recommended. Struck out: breaks a constraint."
+    );
+    let panels = Html::element("div", "heat", heat.panels.iter().map(|one| panel(heat, one)));
+    [Html::element("p", "", [text(&about)]), panels].into_iter().collect()
+}
+
+fn panel(heat: &Heat, panel: &Panel) -> Html {
+    let name = |scope: &str, name: &str| Html::with("th", &[("scope", &scope)], [text(name)]);
+    let empty = Html::element("td", "", []);
+    let mut grid = vec![vec![empty.clone(); panel.xs.len()]; panel.ys.len()];
+    for (x, y, one) in &panel.tiles {
+        grid[*y][*x] = tile(heat, one);
+    }
+    let head = [empty].into_iter().chain(panel.xs.iter().map(|x| name("col", x)));
+    let top = [Html::element("caption", "", [text(&panel.title)]), Html::element("tr", "", head)];
+    let row = |(y, tiles): (&String, Vec<Html>)| {
+        Html::element("tr", "", [name("row", y)].into_iter().chain(tiles))
+    };
+    Html::element("table", "", top.into_iter().chain(panel.ys.iter().zip(grid).map(row)))
+}
+
+fn tile(heat: &Heat, tile: &Tile) -> Html {
+    let style = tile.value.map_or(String::new(), |value| {
+        let [r, g, b] = heat.colour(value);
+        let ink = if 3 * r + 6 * g + b > 1_150 { "#111" } else { "#fff" };
+        format!("background:rgb({r} {g} {b});color:{ink}")
+    });
+    let class = match tile.mark {
+        Mark::Best => "best",
+        Mark::Broken => "broken",
+        Mark::None => "",
+    };
+    let inside = [
+        Html::element("b", "", [text(&tile.text)]),
+        Html::element("small", "", [text(&tile.note)]),
+    ];
+    Html::with("td", &[("class", &class), ("style", &style)], inside)
+}

@@ -1,0 +1,157 @@
+//! A result that is said once and shown twice: in the terminal, and as a page. It is a title, lines below it,
+//! and sections of sentences, tables, things to type and pictures. So what `--report` writes cannot differ
+//! from what was printed.
+//!
+//! Left out: pages with a life of their own, as that of a run.
+
+use std::path::Path;
+
+use host::unit::{parse_duration, parse_size};
+
+use crate::chart::plane::Plane;
+use crate::html;
+use crate::html::{Html, Sheet, Tone};
+use crate::table::{table, wrapped};
+use crate::terminal::{Paint, err};
+use kernel::error::Error;
+use kernel::files::write_atomically;
+
+/// Characters of a line of text.
+const WIDTH: usize = 110;
+
+/// A cell that is to catch the eye.
+pub const MISSED: &str = "MISSED";
+
+/// A piece of a section.
+pub enum Part {
+    /// Sentences.
+    Text(String),
+    /// Rows below a head, and the first column that has figures.
+    Table(Vec<Vec<String>>, usize),
+    /// Lines to copy.
+    Typed(String),
+    /// A front.
+    Plane(Plane),
+    /// What only a page can show.
+    Drawn(Html),
+    /// What only the terminal needs: what its marks mean.
+    Legend(String),
+}
+
+impl Part {
+    /// The same, but not in the terminal.
+    pub fn on_pages(self) -> Part {
+        Part::Drawn(drawn(&self))
+    }
+}
+
+/// A result.
+pub struct Layout {
+    title: String,
+    /// How it ended, if that is one word or two.
+    pub verdict: Option<(Tone, String)>,
+    leads: Vec<String>,
+    sections: Vec<(&'static str, Vec<Part>)>,
+}
+
+impl Layout {
+    /// With nothing but its title.
+    pub fn new(title: &str) -> Layout {
+        Layout { title: title.to_string(), verdict: None, leads: Vec::new(), sections: Vec::new() }
+    }
+
+    /// One more line below the title.
+    pub fn lead(&mut self, line: &str) {
+        self.leads.push(line.to_string());
+    }
+
+    /// One more section, unless nothing is in it.
+    pub fn section(&mut self, heading: &'static str, parts: impl IntoIterator<Item = Part>) {
+        let parts: Vec<Part> = parts.into_iter().collect();
+        if !parts.is_empty() {
+            self.sections.push((heading, parts));
+        }
+    }
+
+    /// For the terminal.
+    pub fn text(&self, paint: Paint) -> String {
+        let mut text = paint.bold(&self.title);
+        text += &match &self.verdict {
+            Some((Tone::Good, word)) => format!("   {}\n", paint.good(word)),
+            Some((_, word)) => format!("   {}\n", paint.warn(word)),
+            None => "\n".to_string(),
+        };
+        text.extend(self.leads.iter().map(|line| wrapped(line, 2, WIDTH)));
+        for (heading, parts) in &self.sections {
+            if parts.iter().all(|part| matches!(part, Part::Drawn(_))) {
+                continue;
+            }
+            text += &format!("\n  {}\n", paint.bold(heading));
+            text.extend(parts.iter().map(|part| match part {
+                Part::Text(said) | Part::Legend(said) => wrapped(said, 4, WIDTH),
+                Part::Table(rows, figures) => table(rows.clone(), 4, Some(*figures)),
+                Part::Typed(lines) => lines.lines().map(|line| format!("      {line}\n")).collect(),
+                Part::Plane(plane) => {
+                    plane.text().lines().map(|line| format!("  {line}\n")).collect()
+                }
+                Part::Drawn(_) => String::new(),
+            }));
+        }
+        text
+    }
+
+    /// Writes it as a page.
+    pub fn write(&self, path: &Path) -> Result<(), Error> {
+        let mut sheet = html::charted(Sheet::new(&self.title));
+        if let Some((tone, word)) = &self.verdict {
+            sheet = sheet.badge(*tone, word);
+        }
+        for line in &self.leads {
+            sheet = sheet.lead(Html::element("span", "soft", [html::text(line)]));
+        }
+        for (heading, parts) in &self.sections {
+            sheet = sheet.section(heading, parts.iter().map(drawn).collect());
+        }
+        write_atomically(path, &sheet.render())?;
+        err(&format!("report written to {}\n", path.display()));
+        Ok(())
+    }
+}
+
+fn drawn(part: &Part) -> Html {
+    match part {
+        Part::Text(said) => Html::element("p", "", [html::text(said)]),
+        Part::Table(rows, _) => {
+            let cell = |text: &String| match sorts_as(text) {
+                Some(number) => html::number(number, text),
+                None if text == MISSED => Html::element("b", "bad", [html::text(text)]),
+                None => html::text(text),
+            };
+            html::table(&rows[0], rows[1..].iter().map(|row| row.iter().map(cell).collect()))
+        }
+        Part::Typed(lines) => html::command(lines),
+        Part::Plane(plane) => html::plane(plane),
+        Part::Drawn(html) => html.clone(),
+        Part::Legend(_) => Html::default(),
+    }
+}
+
+/// The quantity with which a cell begins, so that `1s..2s` comes after `300ms..600ms`.
+fn sorts_as(cell: &str) -> Option<f64> {
+    let first = cell.split("..").next()?.split(['[', '(', '%']).next()?.trim_matches([' ', '~']);
+    let time = || parse_duration(first).ok().map(|time| time.as_secs_f64());
+    let size = || parse_size(first).ok().map(|size| size.0 as f64);
+    first.parse().ok().filter(|n: &f64| n.is_finite()).or_else(time).or_else(size)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_sort_by_what_they_mean() {
+        let cells = ["300ms..600ms", "1s..2s", "76.5 [40.5, 117]", "10KB", "+12 %", "~3", "inf"];
+        let meant = [Some(0.3), Some(1.0), Some(76.5), Some(10_000.0), Some(12.0), Some(3.0), None];
+        assert_eq!(cells.map(sorts_as), meant);
+    }
+}

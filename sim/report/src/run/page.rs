@@ -1,0 +1,428 @@
+//! One run for people: the verdict, the claim in English, when and who, what was done to the cluster, the
+//! few lines that matter, what was measured, and how to get it again. The cure's numbers stand beside the
+//! illness's. Rendering is pure, so goldens are what people see; only the digest is masked in them.
+
+mod evidence;
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use kernel::check::Measure;
+use kernel::claims::Simulated;
+use kernel::evidence::Evidence;
+use kernel::outcome::{Class, Outcome, SymptomSeen, Verdict, Violation, exit};
+use kernel::plan::Fired;
+use kernel::registry::Registry;
+use kernel::run::{TAX_MAX_PPM, TAX_WARN_PPM, show};
+use kernel::scenario::{Scenario, Symptom};
+
+use crate::glossary::{head, heads};
+use crate::run::idle;
+use crate::run::story;
+use crate::table::{explained, row, table, wrapped};
+use crate::terminal::Paint;
+use crate::text::{grouped, legible, seconds};
+use host::text::quoted;
+use kernel::origin::Origin;
+use kernel::session::Session;
+
+pub use evidence::quoting;
+
+/// Of a run whose evidence was not kept.
+static NO_EVIDENCE: LazyLock<Evidence> = LazyLock::new(Evidence::default);
+
+/// Where the verdict begins in the first line.
+const VERDICT_AT: usize = 82;
+
+/// A run and what is needed to talk about it.
+#[derive(Clone)]
+pub struct Page<'a> {
+    /// The scenario as it was asked for: a name or a path.
+    pub asked: &'a str,
+    /// The scenario.
+    pub scenario: &'a Scenario,
+    /// The vocabulary.
+    pub registry: &'a Registry,
+    /// What was changed, as it was typed.
+    pub typed: String,
+    /// What came out.
+    pub outcome: &'a Outcome,
+    /// What the verdict rests on.
+    pub evidence: &'a Evidence,
+    /// What further runs have shown about the violation.
+    pub diagnosis: Option<String>,
+    /// What came out of the cure.
+    pub cure: Option<&'a Outcome>,
+    /// Colours.
+    pub paint: Paint,
+    /// Goldens leave the digest out.
+    pub digest: Digest,
+    /// Whether the whole trace follows the page.
+    pub traced: bool,
+    /// Which figures it has.
+    pub figures: Figures,
+}
+
+/// Which figures of a run are shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Figures {
+    /// Those that the scenario asks for, and then all others that are not zero.
+    All,
+    /// Those alone.
+    Asked,
+}
+
+/// The measures that a scenario asks for: its columns, and what its symptoms and claims are about.
+pub fn asked_for(scenario: &Scenario) -> Vec<&str> {
+    let mut names: Vec<&str> = scenario.columns.iter().map(String::as_str).collect();
+    for (_, symptom) in scenario.shows.iter().flat_map(|shows| &shows.symptoms) {
+        if let Symptom::Measured { name, .. } = symptom {
+            names.push(name);
+        }
+    }
+    for row in &scenario.claims.rows {
+        match &row.simulated {
+            Simulated::Measure(name, _) => names.push(name),
+            Simulated::Order(of, _) => {
+                names.extend(
+                    of.iter().filter(|(other, _)| other.is_none()).map(|(_, n)| n.as_str()),
+                );
+            }
+            Simulated::Setting(_) => {}
+        }
+    }
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(*name));
+    names
+}
+
+/// Whether the digest is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Digest {
+    /// Its first digits.
+    Shown,
+    /// Nothing that changes with every change of code.
+    Masked,
+}
+
+impl<'a> Page<'a> {
+    /// A run that nothing was changed in, as a terminal shows it.
+    pub fn new(
+        session: &Session,
+        asked: &'a str,
+        scenario: &'a Scenario,
+        outcome: &'a Outcome,
+    ) -> Page<'a> {
+        Page {
+            asked,
+            scenario,
+            registry: session.registry,
+            typed: String::new(),
+            outcome,
+            evidence: &NO_EVIDENCE,
+            diagnosis: None,
+            cure: None,
+            paint: Paint::stdout(),
+            digest: Digest::Shown,
+            traced: false,
+            figures: Figures::All,
+        }
+    }
+
+    /// The whole page.
+    pub fn render(&self) -> String {
+        let mut parts = vec![self.head()];
+        if let Some(violation) = self.deciding() {
+            parts.push(self.violation(violation));
+        }
+        parts.extend(self.symptoms());
+        parts.extend(self.operations());
+        parts.extend(self.plan());
+        parts.extend(self.story(story::LINES_MAX).map(|story| story + &self.untold()));
+        parts.extend(self.deciding().and_then(|violation| self.last_output(violation)));
+        parts.extend(self.measures());
+        parts.push(self.foot());
+        parts.join("\n")
+    }
+
+    /// How the page begins: the verdict, and the claim that decided it.
+    pub fn opening(&self) -> String {
+        let violation = self.deciding().map(|v| self.violation(v));
+        std::iter::once(self.head()).chain(violation).collect::<Vec<_>>().join("\n")
+    }
+
+    fn head(&self) -> String {
+        let o = self.outcome;
+        let left = format!("{}   seed {}  {}", o.scenario, o.seed, self.typed);
+        let left = left.trim_end();
+        let verdict = verdict(o, self.paint);
+        let title = &self.scenario.head.title.0;
+        let ground = self.ground();
+        let mut head = format!("{left:<VERDICT_AT$}  {verdict}\n{ground}\n  {title}\n");
+        let scale = self.scenario.head.scale;
+        if scale > 1 {
+            let text = "a model of machine and load at 1:";
+            head.push_str(&format!(
+                "  {text}{scale}, sizes and rates with it; --set scale=1 runs all\n"
+            ));
+        }
+        match self.doubts().as_str() {
+            "" => head,
+            doubts => format!("{head}\n{doubts}"),
+        }
+    }
+
+    /// The violation that decides: the first that is not a symptom.
+    pub fn deciding(&self) -> Option<&Violation> {
+        self.outcome.class?;
+        let expected = |check: &str| {
+            let symptoms = self.scenario.shows.iter().flat_map(|s| &s.symptoms);
+            symptoms.into_iter().any(|(_, s)| *s == Symptom::Violates(check.to_string()))
+        };
+        self.outcome.violations.iter().find(|v| !expected(&v.check))
+    }
+
+    fn violation(&self, v: &Violation) -> String {
+        let word = v.check.split('(').next().unwrap_or_default();
+        let claim = match self.registry.check(word) {
+            Some(check) => format!("  {}: {}\n", self.paint.bold(&v.check), check.about),
+            None => String::new(),
+        };
+        let others = self.outcome.violations.iter().filter(|o| o.check != v.check);
+        let others: Vec<&str> = others.map(|o| o.check.as_str()).collect();
+        let also = match others.as_slice() {
+            [] => String::new(),
+            many => format!("  also violated: {}\n", many.join(", ")),
+        };
+        let diagnosis = self.diagnosis.as_ref().map_or(String::new(), |text| wrapped(text, 2, 100));
+        format!("{claim}{}{also}{diagnosis}", happened(v, 2))
+    }
+
+    /// The violation that a symptom asks for, if there was one.
+    fn violated(&self, seen: &SymptomSeen) -> Option<&Violation> {
+        let mut symptoms = self.scenario.shows.iter().flat_map(|s| &s.symptoms);
+        let (_, symptom) = symptoms.find(|(text, _)| *text == seen.symptom)?;
+        let violations = &self.outcome.violations;
+        violations.iter().find(|v| *symptom == Symptom::Violates(v.check.clone()))
+    }
+
+    fn symptoms(&self) -> Option<String> {
+        let seen = &self.outcome.shown;
+        let mut rows = Vec::new();
+        for s in seen {
+            let holds = if s.holds { self.paint.warn("there") } else { self.paint.dim("missing") };
+            rows.push(row([&s.symptom, &s.value, &holds]));
+        }
+        let sentence = |s| self.violated(s).map_or(String::new(), |v| happened(v, 6));
+        let text = explained(&table(rows, 4, None), seen.iter().map(sentence));
+        (!seen.is_empty()).then(|| format!("  {}\n{text}", const { head("symptoms") }))
+    }
+
+    fn plan(&self) -> Option<String> {
+        let o = self.outcome;
+        let drawn: u64 = o.faults.iter().map(|f| f.drawn).sum();
+        if drawn == 0 {
+            return None;
+        }
+        let noun = if drawn == 1 { "fault" } else { "faults" };
+        let acted = o.fired.iter().enumerate().filter(|(_, f)| !f.hosts.is_empty());
+        let rows: Vec<Vec<String>> = acted.map(|(at, line)| self.line(at, line)).collect();
+        let mut text = format!("  plan   {drawn} {noun} drawn, {} fired", rows.len());
+        match o.idle.iter().filter(|idle| !idle.hosts.is_empty()).count() {
+            0 => {}
+            vain => text.push_str(&format!(", {vain} in vain")),
+        }
+        text.push('\n');
+        if let Some(idle) = idle::unfired(o) {
+            text.push_str(&format!("    {}\n", self.paint.warn(&idle)));
+        }
+        if !rows.is_empty() {
+            text.push_str(&table(rows, 4, None));
+        }
+        Some(text)
+    }
+
+    /// A line of the plan that acted, and why it was in vain or shorter than drawn, if it was.
+    fn line(&self, at: usize, line: &Fired) -> Vec<String> {
+        let mut cells = fired(line);
+        let idle = self.outcome.idle.iter().find(|idle| idle.fired == Some(at));
+        let vain = idle.map(|idle| format!("in vain: {}", idle.text));
+        let held = idle::cut_short(self.outcome, line).map(host::unit::millis);
+        let short = held.map(|ms| format!("over after {ms} ms, with the load"));
+        if let Some(note) = vain.or(short) {
+            let last = cells.last_mut().expect("a line has cells");
+            *last = [last.as_str(), &self.paint.warn(&note)].join("   ").trim_start().to_string();
+        }
+        cells
+    }
+
+    /// The lines that matter, so many at most; `None` without a trace.
+    pub fn story(&self, most: usize) -> Option<String> {
+        let trace = &self.outcome.trace;
+        (!trace.is_empty()).then(|| story::render(trace, &self.choice(most), self.paint))
+    }
+
+    /// Which lines of the trace those are.
+    pub fn choice(&self, most: usize) -> story::Choice {
+        let trace = &self.outcome.trace;
+        match self.deciding() {
+            _ if !self.evidence.operations.is_empty() => {
+                story::around_operations(trace, &self.evidence.operations, most)
+            }
+            Some(violation) => story::before(trace, violation, most),
+            None if self.scenario.shows.is_some() => story::around_election(trace, most),
+            None => story::around_fault(trace, most),
+        }
+    }
+
+    /// How many lines a trace has that the story leaves out.
+    fn untold(&self) -> String {
+        let told = self.choice(story::LINES_MAX).lines.len();
+        match self.outcome.trace.len() - told {
+            left if left > 0 && !self.traced => {
+                let line = format!("... {} more lines: --trace short", grouped(left as u64));
+                format!("{:2$}{}\n", "", self.paint.dim(&line), story::LEGEND_AT)
+            }
+            _ => String::new(),
+        }
+    }
+
+    /// What the scenario asks for, then whatever else is not zero.
+    fn measures(&self) -> Option<String> {
+        let o = self.outcome;
+        let asked = asked_for(self.scenario);
+        let first = asked.iter().filter_map(|name| o.measure(name));
+        let cured = |name: &str| self.cure.and_then(|c| c.measure(name));
+        let zero = |m: &Measure| m.value == 0 && cured(m.name).is_none_or(|c| c.value == 0);
+        let all = self.figures == Figures::All;
+        let rest = o.measures.iter().filter(|m| all && !asked.contains(&m.name) && !zero(m));
+        let mut rows = vec![row(const { heads(["measures", "here"]) })];
+        if let Some(cure) = self.cure {
+            rows[0].push(cure.scenario.clone());
+        }
+        for m in first.chain(rest) {
+            let mut cells = row([m.name, &show(m)]);
+            if self.cure.is_some() {
+                cells.push(cured(m.name).map_or("-".to_string(), show));
+            }
+            rows.push(cells);
+        }
+        if let Some(cure) = self.cure {
+            rows.push(row([const { head("verdict") }, &plain(self.outcome), &plain(cure)]));
+        }
+        (rows.len() > 1).then(|| table(rows, 2, Some(1)))
+    }
+
+    fn foot(&self) -> String {
+        let o = self.outcome;
+        let mut text = String::new();
+        let sometimes: Vec<String> =
+            o.sometimes.iter().map(|(name, count)| format!("{name} {count}")).collect();
+        if !sometimes.is_empty() {
+            text.push_str(&format!("  sometimes  {}\n", sometimes.join(", ")));
+        }
+        let digest = match self.digest {
+            Digest::Shown => &o.digest[..12.min(o.digest.len())],
+            Digest::Masked => "(masked)",
+        };
+        text.push_str(&format!(
+            "  cost       {} virtual, {} events, {} polls: {} of virtual time; digest {digest}\n",
+            seconds(o.virtual_ns),
+            grouped(o.events),
+            grouped(o.polls),
+            percent(o.poll_tax_ppm),
+        ));
+        text.push_str(&self.tax());
+        if o.exit_code() != exit::OK && self.digest == Digest::Shown {
+            text.push_str(&format!("  origin     {}\n", Origin::here(self.scenario)));
+        }
+        let program = self.registry.program();
+        let asked = quoted(self.asked);
+        let seed = o.seed;
+        let typed = &self.typed;
+        text.push_str(&format!(
+            "  again      {program} run {asked} --seed {seed}{typed} --trace full\n"
+        ));
+        if o.class.is_some() {
+            text.push_str(&format!("  smaller    {program} shrink {asked} --seed {seed}{typed}\n"));
+        }
+        text
+    }
+
+    fn tax(&self) -> String {
+        let tax = percent(self.outcome.poll_tax_ppm);
+        let line = match self.outcome.poll_tax_ppm {
+            ppm if ppm > TAX_MAX_PPM => {
+                self.paint.bad(&format!("polls took {tax} of virtual time: this is not a claim"))
+            }
+            ppm if ppm > TAX_WARN_PPM => {
+                self.paint.warn(&format!("polls took {tax} of virtual time: times are inflated"))
+            }
+            _ => return String::new(),
+        };
+        format!("  warning    {line}\n")
+    }
+}
+
+/// Parts per million as a percentage.
+pub fn percent(ppm: u64) -> String {
+    format!("{}.{:02} %", ppm / 10_000, ppm / 100 % 100)
+}
+
+/// When a claim was violated, and how.
+fn happened(v: &Violation, indent: usize) -> String {
+    wrapped(&format!("violated at {}: {}", seconds(v.at_ns), v.text), indent, 100)
+}
+
+/// A verdict in capitals.
+pub fn capitals(verdict: Verdict) -> String {
+    verdict.word().replace('_', " ").to_uppercase()
+}
+
+fn plain(outcome: &Outcome) -> String {
+    capitals(outcome.verdict)
+}
+
+fn verdict(outcome: &Outcome, paint: Paint) -> String {
+    let word = capitals(outcome.verdict);
+    let class = outcome.class.map(Class::word);
+    let text = class.map_or(word.clone(), |class| format!("{word}  {class}"));
+    match outcome.verdict {
+        Verdict::Pass | Verdict::Shown => paint.good(&text),
+        Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => paint.warn(&text),
+        Verdict::Fail | Verdict::Flaky => paint.bad(&text),
+    }
+}
+
+/// A line of the plan that acted, as cells.
+pub fn fired(f: &Fired) -> Vec<String> {
+    let params: Vec<String> = f.params.iter().map(|(k, v)| format!("{k} {}", legible(v))).collect();
+    let mut last = params.join(", ");
+    if f.lasts > 0 {
+        let lasts = format!("for {} ms", host::unit::millis(f.lasts));
+        last = if last.is_empty() { lasts } else { format!("{lasts}, {last}") };
+    }
+    let survivors = survivors(f);
+    if !survivors.is_empty() {
+        last = [last, survivors].join("   ").trim_start().to_string();
+    }
+    row([&seconds(f.at), &f.kind, &f.hosts.join(","), &f.trigger, &last])
+}
+
+/// What power losses left, as far as they took anything.
+fn survivors(f: &Fired) -> String {
+    let files: Vec<_> = f.survivors.iter().flat_map(|(_, files)| files).collect();
+    if files.is_empty() {
+        return String::new();
+    }
+    let lost: Vec<String> = files
+        .iter()
+        .filter(|s| s.kept_bytes < s.dirty_bytes && !s.path.is_empty())
+        .map(|s| format!("{} bytes of {}", s.dirty_bytes - s.kept_bytes, s.path))
+        .collect();
+    match lost.as_slice() {
+        [] => "survivors: all".to_string(),
+        [one] => format!("survivors: all but {one}"),
+        [one, rest @ ..] => format!("survivors: all but {one} and of {} more", rest.len()),
+    }
+}

@@ -1,0 +1,210 @@
+//! What the page of a run is drawn from. Four reels are thinned out each by itself, so that a million
+//! messages do not push out the ten changes of role between them. Marks are violations, faults, phases, and
+//! elections after there had been a leader.
+//!
+//! Rows are arrays, and words that repeat are numbers into one list; `html/run_model.js` reads them.
+
+use std::collections::BTreeMap;
+
+use host::{Event, Weight};
+use kernel::Time;
+use kernel::observe::{Actor, Cause, Observer, Seen, Step};
+use kernel::outcome::Violation;
+use serde_json::{Value, json};
+
+use super::reel::{Mark, Reel};
+use super::spans::{Kind, Span};
+use crate::html::embedded;
+use crate::text::{clipped, legible};
+
+/// Of a text in a row.
+const CHARS_MAX: usize = 300;
+/// For the list of words, and the gaps.
+const SPARE_BYTES: usize = 30_000;
+
+struct Message {
+    frame: u64,
+    to: usize,
+    class: &'static str,
+    bytes: u64,
+    arrived_ns: Option<Time>,
+    read_ns: Option<Time>,
+    lost: &'static str,
+    trouble: &'static str,
+}
+
+enum What {
+    Event { source: &'static str, word: &'static str, text: String, weight: Weight },
+    Message(Message),
+    Span { kind: Kind, to_ns: Time, name: String, end: &'static str },
+}
+
+struct Row {
+    at_ns: Time,
+    by: Actor,
+    what: What,
+}
+
+/// A run, or the parts of it that matter most.
+#[derive(Default)]
+pub struct Film {
+    hosts: Vec<String>,
+    nodes: usize,
+    roles: Reel<Row>,
+    story: Reel<Row>,
+    operations: Reel<Row>,
+    detail: Reel<Row>,
+    /// Places in `detail` of frames that are neither read nor lost.
+    under_way: BTreeMap<u64, u64>,
+    /// Somebody has led since the last election that was marked.
+    led: bool,
+}
+
+impl Observer for Film {
+    fn begin(&mut self, hosts: &[&str], nodes: usize) {
+        (self.hosts, self.nodes) = (hosts.iter().map(|name| name.to_string()).collect(), nodes);
+    }
+
+    fn see(&mut self, at_ns: Time, seen: &Seen<'_>) {
+        match *seen {
+            Seen::Event { by, event } => self.event(at_ns, by, event),
+            Seen::Violated => self.mark(at_ns, Mark::Main),
+            Seen::Sent { by, frame, to, class, bytes } => {
+                let (arrived_ns, read_ns, lost, trouble) = Default::default();
+                let sent = Message { frame, to, class, bytes, arrived_ns, read_ns, lost, trouble };
+                let place = self.detail.push(at_ns, Row { at_ns, by, what: What::Message(sent) });
+                self.under_way.insert(frame, place);
+            }
+            Seen::Frame { frame, step } => self.step(at_ns, frame, step),
+            _ => {}
+        }
+    }
+}
+
+impl Film {
+    fn event(&mut self, at_ns: Time, by: Actor, event: &dyn Event) {
+        let source = event.source();
+        let word = event.word();
+        let weight = event.weight();
+        let role = event.role().map(|role| role.mark);
+        self.led |= role == Some('L');
+        let election = role == Some('C') && std::mem::take(&mut self.led);
+        if source == "phase" {
+            // What has not come about is a violation at the end of a phase. After a blackout all runs elect.
+            self.mark(at_ns, Mark::Faint);
+            self.led &= word != "blackout";
+        } else if election || (source, word) == ("fault", "fault") {
+            self.mark(at_ns, Mark::Side);
+        }
+        let what = What::Event { source, word, text: Film::text(source, &event.text()), weight };
+        let reel = match source {
+            "phase" => &mut self.roles,
+            _ if weight == Weight::Story => &mut self.story,
+            _ => &mut self.detail,
+        };
+        reel.push(at_ns, Row { at_ns, by, what });
+    }
+
+    /// What an event says, as a page has it.
+    pub fn text(source: &str, said: &str) -> String {
+        let said = clipped(said, CHARS_MAX);
+        if source == "fault" { legible(&said) } else { said }
+    }
+
+    fn step(&mut self, at_ns: Time, frame: u64, step: Step) {
+        let place = match step {
+            Step::Read(_) | Step::Lost(_) => self.under_way.remove(&frame),
+            _ => self.under_way.get(&frame).copied(),
+        };
+        let row = place.and_then(|place| self.detail.get_mut(place));
+        let Some(Row { what: What::Message(message), .. }) = row else { return };
+        match step {
+            Step::Held => message.trouble = "held up",
+            Step::Damaged => message.trouble = "damaged",
+            Step::Arrived => message.arrived_ns = Some(at_ns),
+            Step::Read(_) => message.read_ns = Some(at_ns),
+            Step::Lost(why) => message.lost = why,
+        }
+    }
+
+    pub(super) fn span(&mut self, Span { kind, by, from_ns, to_ns, name, end }: Span) {
+        let reel = match kind {
+            Kind::Role | Kind::Stall => &mut self.roles,
+            Kind::Pause => &mut self.story,
+            Kind::Operation => &mut self.operations,
+            Kind::Work | Kind::Sync => &mut self.detail,
+        };
+        let what = What::Span { kind, to_ns, name: clipped(&name, CHARS_MAX), end };
+        reel.push(to_ns, Row { at_ns: from_ns, by, what });
+    }
+
+    /// Each with its name, and which part it may take of the room that those before it have left.
+    fn reels(&mut self) -> [(&'static str, usize, &mut Reel<Row>); 4] {
+        [
+            ("roles", 8, &mut self.roles),
+            ("story", 6, &mut self.story),
+            ("operations", 5, &mut self.operations),
+            ("detail", 1, &mut self.detail),
+        ]
+    }
+
+    fn mark(&mut self, at_ns: Time, mark: Mark) {
+        self.reels().into_iter().for_each(|(.., reel)| reel.mark(at_ns, mark));
+    }
+
+    /// As data that takes no more than so many bytes of a page.
+    pub fn cut(mut self, room_bytes: usize, violations: &[Violation]) -> Value {
+        violations.iter().for_each(|violation| self.mark(violation.at_ns, Mark::Main));
+        let mut data = json!({ "hosts": self.hosts, "nodes": self.nodes });
+        let mut room_bytes = room_bytes.saturating_sub(embedded(&data).len() + SPARE_BYTES);
+        let mut words = vec![""];
+        for (name, part, reel) in self.reels() {
+            let bytes = |row: &Row| embedded(&row.json(&mut words)).len() + 1;
+            room_bytes -= reel.thin(Mark::Faint, room_bytes / part, bytes);
+            data["reels"][name]["rows"] = reel.items().map(|row| row.json(&mut words)).collect();
+            data["reels"][name]["gaps"] = json!(reel.gaps());
+        }
+        data["words"] = json!(words);
+        data
+    }
+}
+
+impl Row {
+    /// Kind, time, host, thread, cause (a frame, -1 a timer, 0 neither), and what the kind has besides. Later
+    /// times count from the first; -1 is never.
+    fn json(&self, words: &mut Vec<&'static str>) -> Value {
+        let mut number = |word: &'static str| {
+            words.iter().position(|known| *known == word).unwrap_or_else(|| {
+                words.push(word);
+                words.len() - 1
+            })
+        };
+        let at = self.at_ns;
+        let host = self.by.host;
+        let thread = number(self.by.thread.unwrap_or(""));
+        let cause = match self.by.cause {
+            Cause::Frame(frame) => frame as i64,
+            Cause::Timer => -1,
+            Cause::Other => 0,
+        };
+        match &self.what {
+            What::Event { source, word, text, weight } => {
+                let [kind, source, word] = ["event", source, word].map(number);
+                json!([kind, at, host, thread, cause, source, word, text, *weight as u8])
+            }
+            What::Message(m) => {
+                let [kind, class, lost, trouble] =
+                    ["message", m.class, m.lost, m.trouble].map(number);
+                let [came, read] =
+                    [m.arrived_ns, m.read_ns].map(|ns| ns.map_or(-1, |ns| (ns - at) as i64));
+                json!([
+                    kind, at, host, thread, cause, m.frame, m.to, class, m.bytes, came, read, lost,
+                    trouble
+                ])
+            }
+            What::Span { kind, to_ns, name, end } => {
+                json!([number(kind.word()), at, host, thread, cause, to_ns - at, name, number(end)])
+            }
+        }
+    }
+}

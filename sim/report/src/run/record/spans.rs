@@ -1,0 +1,221 @@
+//! Stretches of time, made of the instants at which they begin and end: what a host was, when it stood still,
+//! what a client waited for, what held a thread. Only those are kept that have not ended.
+//!
+//! No node's words are known here. A role is what an event says that its host has become, and its term is
+//! that event's field `term`, if it has one.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+
+use host::Event;
+use kernel::Time;
+use kernel::event::{ClientEvent, KernelEvent, OpEnd};
+use kernel::observe::{Actor, Busy, Seen};
+use kernel::outcome::Outcome;
+use kernel::plan::Fired;
+
+use crate::run::idle::healed;
+
+/// Beyond so many that have not ended, operations are not waited for.
+const OPEN_MAX: usize = 100_000;
+
+/// What a stretch of time is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    Role,
+    Pause,
+    Stall,
+    Operation,
+    Work,
+    Sync,
+}
+
+impl Kind {
+    pub fn word(self) -> &'static str {
+        match self {
+            Kind::Role => "role",
+            Kind::Pause => "pause",
+            Kind::Stall => "stall",
+            Kind::Operation => "operation",
+            Kind::Work => "work",
+            Kind::Sync => "sync",
+        }
+    }
+}
+
+/// A stretch of time on one host.
+#[derive(Clone, Debug)]
+pub struct Span {
+    pub kind: Kind,
+    pub by: Actor,
+    pub from_ns: Time,
+    pub to_ns: Time,
+    pub name: String,
+    /// How it ended, if there is something to say.
+    pub end: &'static str,
+}
+
+/// Host, kind, and which of that kind.
+type Key = (usize, Kind, u64);
+
+/// Makes them.
+#[derive(Default)]
+pub struct Spans {
+    open: BTreeMap<Key, Span>,
+    /// To be taken away.
+    pub ended: Vec<Span>,
+}
+
+/// Whether a span says all that this does.
+pub fn tells_all_of(seen: &Seen<'_>) -> bool {
+    let Seen::Event { event, .. } = *seen else { return false };
+    let of_client = (event as &dyn Any).downcast_ref();
+    matches!(of_client, Some(ClientEvent::Invoked { .. } | ClientEvent::Returned { .. }))
+}
+
+/// The faults that acted, and until when each was in force.
+pub fn faults(outcome: &Outcome) -> impl Iterator<Item = (&Fired, Time)> {
+    let last_ns = healed(outcome).unwrap_or(outcome.virtual_ns);
+    outcome.fired.iter().filter(|fault| !fault.hosts.is_empty()).map(move |fault| {
+        let due_ns = if fault.lasts == 0 { last_ns } else { fault.at.saturating_add(fault.lasts) };
+        (fault, due_ns.min(last_ns).max(fault.at))
+    })
+}
+
+impl Spans {
+    pub fn see(&mut self, at_ns: Time, seen: &Seen<'_>) {
+        match *seen {
+            Seen::Event { by, event } => {
+                let any: &dyn Any = event;
+                if let Some(event) = any.downcast_ref() {
+                    self.of_kernel(at_ns, by, event);
+                } else if let Some(event) = any.downcast_ref() {
+                    self.of_client(at_ns, by, event);
+                } else if let Some(role) = event.role() {
+                    let term = term(&format!("{event:?}")).map(|term| format!(", term {term}"));
+                    let name = role.word.to_string() + &term.unwrap_or_default();
+                    self.begin(at_ns, by, (Kind::Role, 0), name);
+                }
+            }
+            Seen::Began { by, ticket, what: Busy::Work(kind) } => {
+                self.begin(at_ns, by, (Kind::Work, ticket), kind.into());
+            }
+            Seen::Began { by, ticket, what: Busy::Sync(class) } => {
+                self.begin(at_ns, by, (Kind::Sync, ticket), format!("sync {class}"));
+            }
+            Seen::Ended { host, ticket } => {
+                self.end(at_ns, (host, Kind::Work, ticket), "");
+                self.end(at_ns, (host, Kind::Sync, ticket), "");
+            }
+            _ => {}
+        }
+    }
+
+    fn of_kernel(&mut self, at_ns: Time, by: Actor, event: &KernelEvent) {
+        let mut begin = |kind, name: &str| self.begin(at_ns, by, (kind, 0), name.into());
+        match event {
+            KernelEvent::Booted { .. } => begin(Kind::Role, "up"),
+            KernelEvent::Paused => begin(Kind::Pause, "paused"),
+            KernelEvent::DiskStalled => begin(Kind::Stall, "disk stalls"),
+            KernelEvent::Resumed { .. } => self.end(at_ns, (by.host, Kind::Pause, 0), ""),
+            KernelEvent::DiskGoesOn { .. } => self.end(at_ns, (by.host, Kind::Stall, 0), ""),
+            KernelEvent::Collected { ns, .. } => {
+                self.begin(at_ns.saturating_sub(*ns), by, (Kind::Pause, 1), "collects".into());
+                self.end(at_ns, (by.host, Kind::Pause, 1), "");
+            }
+            _ if event.role().is_some() => {
+                begin(Kind::Role, &format!("down, {}", event.word().replace('_', " ")));
+                let of_process = (by.host, Kind::Operation, 0)..=(by.host, Kind::Sync, u64::MAX);
+                let keys: Vec<Key> = self.open.range(of_process).map(|(key, _)| *key).collect();
+                keys.into_iter().for_each(|key| self.end(at_ns, key, "cut off"));
+            }
+            _ => {}
+        }
+    }
+
+    fn of_client(&mut self, at_ns: Time, by: Actor, event: &ClientEvent) {
+        match event {
+            ClientEvent::Invoked { op, .. } => {
+                self.begin(at_ns, by, (Kind::Operation, *op), event.text());
+                if self.open.len() > OPEN_MAX {
+                    self.end(at_ns, (by.host, Kind::Operation, *op), "end not recorded");
+                }
+            }
+            ClientEvent::Returned { op, end, version, .. } => {
+                let key = (by.host, Kind::Operation, *op);
+                if let Some(span) = self.open.get_mut(&key).filter(|_| *version > 0) {
+                    span.name.push_str(&format!(", version {version}"));
+                }
+                let end = match end {
+                    OpEnd::Ok => "ok",
+                    OpEnd::Fail => "failed",
+                    OpEnd::Unknown => "unknown",
+                };
+                self.end(at_ns, key, end);
+            }
+            _ => {}
+        }
+    }
+
+    /// Ends what was in its place, unless that is the same.
+    fn begin(&mut self, at_ns: Time, by: Actor, (kind, which): (Kind, u64), name: String) {
+        let key = (by.host, kind, which);
+        if self.open.get(&key).is_none_or(|open| open.name != name) {
+            self.end(at_ns, key, "");
+            self.open.insert(key, Span { kind, by, from_ns: at_ns, to_ns: at_ns, name, end: "" });
+        }
+    }
+
+    fn end(&mut self, to_ns: Time, key: Key, end: &'static str) {
+        self.ended.extend(self.open.remove(&key).map(|span| Span { to_ns, end, ..span }));
+    }
+
+    /// The run is over.
+    pub fn end_all(&mut self, to_ns: Time) {
+        for span in std::mem::take(&mut self.open).into_values() {
+            let end = if matches!(span.kind, Kind::Role | Kind::Pause | Kind::Stall) {
+                ""
+            } else {
+                "unfinished"
+            };
+            self.ended.push(Span { to_ns, end, ..span });
+        }
+    }
+}
+
+/// The field `term` of an event as `Debug` writes it.
+fn term(fields: &str) -> Option<u64> {
+    fields.split_once(" term: ")?.1.split([',', ' ']).next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_term_is_the_field_of_that_name_and_no_other() {
+        assert_eq!(term("Leader { last_term: 3, term: 4 }"), Some(4));
+        assert_eq!(term("Leader { term: 14, last_term: 3 }"), Some(14));
+        assert_eq!(term("Primary { last_term: 3 }"), None);
+    }
+
+    #[test]
+    fn a_death_cuts_off_the_syncs_of_its_host_and_not_the_stall_of_its_disk() {
+        let mut spans = Spans::default();
+        let on = |host| Actor { host, ..Actor::default() };
+        spans.see(1, &Seen::Event { by: on(0), event: &KernelEvent::DiskStalled });
+        for host in [0, 1] {
+            spans.see(2, &Seen::Began { by: on(host), ticket: 7, what: Busy::Sync("wal") });
+        }
+        spans.see(3, &Seen::Event { by: on(0), event: &KernelEvent::Crashed { tasks: 1 } });
+        spans.end_all(9);
+        let told: Vec<_> = spans.ended.iter().map(|s| (&*s.name, s.to_ns, s.end)).collect();
+        let want = [
+            ("sync wal", 3, "cut off"),
+            ("down, crashed", 9, ""),
+            ("disk stalls", 9, ""),
+            ("sync wal", 9, "unfinished"),
+        ];
+        assert_eq!(told, want);
+    }
+}

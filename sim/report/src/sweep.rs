@@ -1,0 +1,18 @@
+//! Reports of a sweep. Each is a function of a [`SweepResult`](kernel::sweep::SweepResult): `summary` for the
+//! terminal, `json`, `html`, and `findings` for CI jobs, with one file for each of its formats.
+
+mod coverage;
+mod findings;
+mod github;
+mod html;
+mod json;
+mod junit;
+mod kept;
+mod markdown;
+mod suite;
+mod summary;
+
+pub use findings::{Files, Findings};
+pub use html::SweepPage;
+pub use json::summary_json;
+pub use summary::Summary;

@@ -1,0 +1,182 @@
+//! What a sweep found, for a CI job: as JUnit, as Markdown, as annotations and a summary where GitHub's
+//! variables are set, as seeds to run again. All are made of one list, in which failures are told by their
+//! kind (`kind`), and a kind that a file knows is named so. With `--new-only` it fails nothing.
+//!
+//! Files are written anew after each scenario, so a sweep of all that is cut off leaves what it had.
+//! Left out: measures; JSON has them.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use host::text::is_toml;
+use kernel::origin;
+use kernel::sweep::SweepResult;
+use kernel::sweep::kind::{self, Kind};
+
+use super::suite::Suite;
+use super::{github, junit, markdown};
+use crate::terminal::err_raw;
+use kernel::error::Error;
+use kernel::files::{writable, write_atomically};
+use kernel::session::Session;
+
+/// The files that a sweep writes for a CI job, and the one that it reads.
+#[derive(Clone, Debug, Default)]
+pub struct Files {
+    /// JUnit's XML.
+    pub junit: Option<PathBuf>,
+    /// Markdown.
+    pub markdown: Option<PathBuf>,
+    /// The seeds that failed.
+    pub failed_seeds: Option<PathBuf>,
+    /// The kinds of failures that were seen before.
+    pub known: Option<PathBuf>,
+    /// Whether to write this sweep's kinds into `known`.
+    pub remember: bool,
+}
+
+/// The sweeps so far.
+pub struct Findings {
+    files: Files,
+    /// Whether lines of seeds have to say of which scenario they are.
+    several: bool,
+    known: BTreeSet<Kind>,
+    root: PathBuf,
+    home: &'static str,
+    suites: Vec<Suite>,
+}
+
+impl Findings {
+    /// Reads what is known, and refuses places where nothing can be written, before any seed runs.
+    pub fn new(session: &Session, files: &Files, several: bool) -> Result<Findings, Error> {
+        let remembered = files.known.as_ref().filter(|_| files.remember);
+        let typed = [(files.junit.as_ref(), "xml"), (files.markdown.as_ref(), "md")];
+        let plain = [(files.failed_seeds.as_ref(), "txt"), (remembered, "jsonl")];
+        let mut taken = BTreeSet::new();
+        for (path, ending) in
+            typed.into_iter().chain(plain).filter_map(|(path, e)| Some((path?, e)))
+        {
+            if !taken.insert(path) {
+                return Err(Error::usage(format!(
+                    "{}: each option needs a file of its own",
+                    path.display()
+                )));
+            }
+            // Only a scenario is surely not meant.
+            let own = path
+                .extension()
+                .and_then(|e| e.to_str())
+                .filter(|e| !e.eq_ignore_ascii_case("toml"));
+            writable(path, own.unwrap_or(ending))?;
+        }
+        let known = files.known.as_deref().map(kind::read).transpose()?.unwrap_or_default();
+        let root = session.root();
+        let home = session.registry.home();
+        Ok(Findings { files: files.clone(), several, known, root, home, suites: Vec::new() })
+    }
+
+    /// The kinds that were seen before.
+    pub fn known(&self) -> &BTreeSet<Kind> {
+        &self.known
+    }
+
+    /// Adds a sweep, and writes every file.
+    pub fn add(&mut self, result: &SweepResult) -> Result<(), Error> {
+        let suite = Suite::new(result, self.scenario_file(&result.spec.scenario));
+        let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+        if set("GITHUB_ACTIONS").is_some_and(|value| value == "true") {
+            err_raw(&github::annotations(&suite));
+        }
+        if let Some(path) = set("GITHUB_STEP_SUMMARY").as_deref().map(Path::new) {
+            let file = std::fs::OpenOptions::new().create(true).append(true).open(path);
+            let written =
+                file.and_then(|mut file| file.write_all(markdown::render(&suite).as_bytes()));
+            written.map_err(|error| Error::io(path, &error))?;
+        }
+        // Seeds that were not run say nothing of what is gone.
+        let seeds = &result.seeds;
+        let is_complete =
+            seeds.listed.is_none() && seeds.shard.of == 1 && result.tally.seeds == seeds.count();
+        if let Some(path) = self.files.known.as_ref().filter(|_| self.files.remember) {
+            let mut kinds = kind::read(path)?;
+            kinds.retain(|kind| !is_complete || kind.scenario != suite.name);
+            kinds.extend(suite.findings.iter().map(|finding| finding.kind.clone()));
+            write_atomically(path, &kind::text(&kinds))?;
+        }
+        self.suites.push(suite);
+        self.write()
+    }
+
+    /// The file of a scenario that was asked for by name or path, if it has one here.
+    fn scenario_file(&self, asked: &str) -> Option<String> {
+        let folders = ["scenarios", "scenarios/incidents"];
+        let places = folders.map(|folder| format!("{}/{folder}/{asked}.toml", self.home));
+        let own = places.into_iter().find(|place| self.root.join(place).is_file());
+        is_toml(asked).then(|| asked.to_string()).or(own)
+    }
+
+    /// Writes the files that were asked for.
+    pub fn write(&self) -> Result<(), Error> {
+        let Files { junit, markdown, failed_seeds, .. } = &self.files;
+        let write = |path: &Option<PathBuf>, text: &dyn Fn() -> String| {
+            path.as_ref().map_or(Ok(()), |path| write_atomically(path, &text()))
+        };
+        write(junit, &|| junit::render(&self.suites))?;
+        write(markdown, &|| self.suites.iter().map(markdown::render).collect())?;
+        write(failed_seeds, &|| self.suites.iter().map(|s| seeds(s, self.several)).collect())?;
+        let origins =
+            self.suites.iter().filter_map(|s| Some((s.name.as_str(), s.origin.as_ref()?)));
+        failed_seeds.as_ref().map_or(Ok(()), |path| origin::write_beside(path, origins))
+    }
+}
+
+/// The seeds that failed, in their order.
+fn seeds(suite: &Suite, named: bool) -> String {
+    let mut seeds: Vec<u64> = suite.findings.iter().flat_map(|f| &f.seeds).copied().collect();
+    seeds.sort_unstable();
+    let name = if named { format!(" {}", suite.name) } else { String::new() };
+    seeds.iter().map(|seed| format!("{seed}{name}\n")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sweep::suite::Finding;
+
+    #[test]
+    fn what_a_node_said_stays_text() {
+        let said = "<b>&\"``x`\u{1b}[0m\n::error::100%".to_string();
+        let kind = Kind {
+            scenario: said.clone(),
+            class: said.clone(),
+            check: said.clone(),
+            place: said.clone(),
+        };
+        let reason = said.clone();
+        let command = said.clone();
+        let findings =
+            vec![Finding { kind, seeds: vec![4], reason, command, known: false, excused: false }];
+        let name = said.clone();
+        let file = Some(said.clone());
+        let asked = said.clone();
+        let suite = Suite {
+            name,
+            file,
+            asked,
+            origin: None,
+            warning: None,
+            verdict: "FAIL",
+            passed: 1,
+            seconds: 0.0,
+            findings,
+            whole: None,
+        };
+        let told = github::annotations(&suite);
+        assert!(told.lines().count() == 1 && told.ends_with("%0A::error::100%25\n"), "{told}");
+        assert!(markdown::render(&suite).contains("``` <b>&\"``x` [0m ::error::100% ```"));
+        assert_eq!(markdown::render(&suite).matches("``` <b>").count(), 5);
+        let xml = junit::render(&[suite]);
+        assert!(!xml.contains("<b>") && !xml.contains('\u{1b}') && !xml.contains("&\""), "{xml}");
+    }
+}

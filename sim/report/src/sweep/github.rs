@@ -1,0 +1,21 @@
+//! Findings as GitHub's workflow commands. Line breaks are escaped, because one would start another command.
+
+use super::suite::{Finding, KINDS_MAX, Suite};
+
+/// A line for each kind: an error, or a notice of what is excused.
+pub fn annotations(suite: &Suite) -> String {
+    let data = |text: &str| text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
+    let property = |text: &str| data(text).replace(':', "%3A").replace(',', "%2C");
+    let file =
+        suite.file.as_ref().map_or(String::new(), |file| format!("file={},", property(file)));
+    let line = |level: &str, title: &str, text: &str| {
+        let title = property(&format!("{}: {title}", suite.name));
+        format!("::{level} {file}title={title}::{}\n", data(text))
+    };
+    let finding = |f: &Finding| {
+        let text = format!("{}\n{}\n{}", f.line(), f.named(), f.command);
+        line(if f.excused { "notice" } else { "error" }, &f.title(), &text)
+    };
+    let whole = suite.whole.iter().map(|why| line("error", suite.verdict, why.trim_end()));
+    suite.findings.iter().take(KINDS_MAX).map(finding).chain(whole).collect()
+}

@@ -1,0 +1,155 @@
+//! The page of a sweep: what failed, by class and claim, each kind with the commands that show and shrink
+//! it. Of several scenarios those come first that failed. The page is made of tallies, so a sweep that was
+//! resumed or merged has the same one as a sweep that ran through.
+
+use std::cmp::Reverse;
+use std::path::{Path, PathBuf};
+
+use kernel::outcome::{Class, exit};
+use kernel::registry::Registry;
+use kernel::sweep::SweepResult;
+
+use super::kept;
+use super::summary::Summary;
+use crate::glossary::{head, heads};
+use crate::html::{Html, Sheet, Tone, command, number, preformatted, table, text};
+use crate::terminal::{Paint, err};
+use crate::text::{grouped, seconds};
+use kernel::error::Error;
+use kernel::files::{writable, write_atomically};
+use kernel::sweep::tally::{Alike, Example};
+
+/// What one scenario came to.
+struct Part {
+    name: String,
+    verdict: (Tone, &'static str),
+    seeds: u64,
+    failed: u64,
+    content: Html,
+}
+
+/// A page that grows by a scenario at a time.
+pub struct SweepPage {
+    path: PathBuf,
+    registry: &'static Registry,
+    /// So many are to be swept.
+    scenarios: usize,
+    parts: Vec<Part>,
+}
+
+impl SweepPage {
+    /// Refuses at once a place where it cannot be written.
+    pub fn new(
+        path: &Path,
+        registry: &'static Registry,
+        scenarios: usize,
+    ) -> Result<SweepPage, Error> {
+        writable(path, "html")?;
+        Ok(SweepPage { path: path.into(), registry, scenarios, parts: Vec::new() })
+    }
+
+    /// Adds a scenario and writes the page anew, so it is there however the sweep ends.
+    pub fn add(&mut self, result: &SweepResult) -> Result<(), Error> {
+        let summary = &Summary(result);
+        let SweepResult { tally, scenario, seeds, .. } = result;
+        let about = [
+            text(&format!("{}; seeds {seeds}", scenario.head.title.0)),
+            Html::element("code", "", [text(&summary.spec.changes.typed())]),
+        ];
+        let mut kinds: Vec<&Alike> = tally.alike.values().collect();
+        kinds.sort_by_key(|alike| Reverse(alike.seeds));
+        let mut content = vec![Html::element("p", "soft", about)];
+        content.extend(kinds.iter().map(|alike| self.kind(summary, alike)));
+        let told =
+            preformatted(&(kept::render(&result.kept, Paint::Off) + &summary.body(Paint::Off)));
+        // Where no seed failed, only the summary says why the sweep did.
+        let open = kinds.is_empty() && (summary.exit_code() != exit::OK || self.scenarios == 1);
+        let handle = Html::element("summary", "", [text(const { head("as text") })]);
+        content.push(if open { told } else { Html::element("details", "", [handle, told]) });
+        // A signal between two scenarios sums the first of them up once more.
+        self.parts.retain(|part| part.name != scenario.name);
+        self.parts.push(Part {
+            name: scenario.name.clone(),
+            verdict: summary.judgement(),
+            seeds: tally.seeds,
+            failed: tally.failed,
+            content: content.into_iter().collect(),
+        });
+        self.parts.sort_by_key(|part| Reverse(part.verdict.0 as u8));
+        write_atomically(&self.path, &self.render())?;
+        if self.parts.len() == self.scenarios || summary.exit_code() == exit::INTERRUPTED {
+            err(&format!("report written to {}\n", self.path.display()));
+        }
+        Ok(())
+    }
+
+    fn kind(&self, summary: &Summary<'_>, alike: &Alike) -> Html {
+        let examples = &alike.examples;
+        let soonest = examples.iter().min_by_key(|example| example.at_ns);
+        let failed = &soonest.expect("a kind has a seed").failed;
+        let share = format!("{} of {} seeds", grouped(alike.seeds), grouped(summary.tally.seeds));
+        let title = [
+            Html::element("span", "badge bad", [text(&failed.what)]),
+            text(failed.check.trim_matches('-')),
+            Html::element("span", "soft", [text(&share)]),
+        ];
+        let mut all = vec![Html::element("h3", "", title)];
+        let check = self.registry.check(failed.check.split('(').next().unwrap_or_default());
+        all.extend(check.map(|check| Html::element("p", "", [text(check.about)])));
+        // The others are flaky, or take their process with them.
+        if failed.text.is_none() {
+            let look = format!("{} --report seed-{}.html", summary.again(failed), failed.seed);
+            all.push(command(&look));
+            if Class::ALL.iter().any(|class| class.word() == failed.what) {
+                all.push(command(&summary.command("shrink", failed)));
+            }
+        }
+        let row = |Example { failed, at_ns, text: said, .. }: &Example| {
+            vec![
+                number(failed.seed as f64, &failed.seed.to_string()),
+                number(*at_ns as f64, &seconds(*at_ns)),
+                text(said),
+                command(&summary.again(failed)),
+            ]
+        };
+        let columns = const { heads(["seed", "failed at", "what broke", "again"]) };
+        all.push(table(&columns, examples.iter().map(row)));
+        let more = alike.seeds - examples.len() as u64;
+        if more > 0 {
+            let more = format!("and {} more, in the results", grouped(more));
+            all.push(Html::element("p", "soft", [text(&more)]));
+        }
+        Html::element("article", "", all)
+    }
+
+    fn render(&self) -> String {
+        let worst = &self.parts[0];
+        let done = self.parts.len();
+        let sum = |of: fn(&Part) -> u64| grouped(self.parts.iter().map(of).sum());
+        let mut lead = format!("{} of {} seeds failed", sum(|p| p.failed), sum(|p| p.seeds));
+        let (tone, word) = match worst.verdict {
+            (Tone::Good, _) if done < self.scenarios => (Tone::Warn, "UNFINISHED"),
+            (Tone::Good, _) if done > 1 => (Tone::Good, "PASS"),
+            verdict => verdict,
+        };
+        let name = if self.scenarios == 1 { &worst.name } else { "all scenarios" };
+        let mut sheet = Sheet::new(&format!("Sweep of {name}")).badge(tone, word);
+        if self.scenarios > 1 {
+            let bad = sum(|part| u64::from(part.verdict.0 == Tone::Bad));
+            lead += &format!("; {done} of {} scenarios swept, {bad} failed", self.scenarios);
+            let count = |n: u64| number(n as f64, &grouped(n));
+            let row = |p: &Part| {
+                let class = if p.verdict.0 == Tone::Good { "good" } else { "bad" };
+                let verdict = Html::element("span", class, [text(p.verdict.1)]);
+                vec![text(&p.name), verdict, count(p.seeds), count(p.failed)]
+            };
+            let columns = const { heads(["scenario", "verdict", "seeds", "failed"]) };
+            sheet = sheet
+                .section(const { head("verdict") }, table(&columns, self.parts.iter().map(row)));
+        }
+        for part in &self.parts {
+            sheet = sheet.section(&part.name, part.content.clone());
+        }
+        sheet.lead(text(&lead)).style(include_str!("html/sweep.css")).render()
+    }
+}

@@ -1,0 +1,43 @@
+//! The table of kept plans that were replayed before a sweep.
+
+use kernel::kept::{Replayed, Status};
+use kernel::outcome::exit;
+
+use crate::table::{row, table};
+use crate::terminal::Paint;
+
+/// Kept plans for people; empty if there are none.
+pub fn render(replayed: &[Replayed], paint: Paint) -> String {
+    let line = |r: &Replayed| {
+        let word = r.status.word().replace('_', " ");
+        let word = match (r.code, r.status) {
+            (exit::OK, Status::Missed | Status::Unreadable) => paint.warn(&word),
+            (exit::OK, _) => paint.good(&word),
+            _ => paint.bad(&word),
+        };
+        let name = r.file.file_name().unwrap_or_default().to_string_lossy();
+        let again = if r.code == exit::OK { "" } else { &r.again };
+        let other = match (r.stale.is_empty(), r.renewed) {
+            (true, _) => String::new(),
+            (_, true) => "renewed".to_string(),
+            _ => format!("kept with other {}", r.stale.join(", ")),
+        };
+        row([&word, &r.check, &name, &other, again])
+    };
+    if replayed.is_empty() {
+        return String::new();
+    }
+    let why =
+        |r: &Replayed| r.why.as_ref().map(|why| format!("    {}\n", why.replace('\n', "\n    ")));
+    let mut why: String = replayed.iter().filter_map(why).collect();
+    if replayed.iter().any(|r| r.status == Status::Missed) {
+        let means = "after changes its faults bring the plant out no more; shrink a seed anew";
+        why.push_str(&format!("    missed: {means}\n"));
+    }
+    if replayed.iter().any(|r| r.status == Status::Passes && !r.stale.is_empty()) {
+        why.push_str(
+            "    passes: with this build it is another run, which alone does not show a fix\n",
+        );
+    }
+    format!("  kept plans\n{}{why}\n", table(replayed.iter().map(line).collect(), 4, None))
+}

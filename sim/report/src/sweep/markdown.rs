@@ -1,0 +1,36 @@
+//! Findings as Markdown. Whatever a check or a node said is set as code, so it stays text.
+
+use super::suite::{KINDS_MAX, Suite};
+use crate::text::grouped;
+
+/// One line of text as code, whatever backticks it has.
+fn code(text: &str) -> String {
+    let line = text.replace(char::is_control, " ");
+    let fence = "`".repeat(line.split(|c| c != '`').map(str::len).max().unwrap_or(0) + 1);
+    let pad = if fence.len() > 1 { " " } else { "" };
+    format!("{fence}{pad}{line}{pad}{fence}")
+}
+
+/// A scenario's part of a page.
+pub fn render(suite: &Suite) -> String {
+    let failed: usize = suite.findings.iter().map(|f| f.seeds.len()).sum();
+    let all = grouped(suite.passed + failed as u64);
+    let name = code(&suite.name);
+    let asked = code(&suite.asked);
+    let failed = grouped(failed as u64);
+    let origin = suite.origin.as_ref().map_or(String::new(), |origin| format!(" ({origin})"));
+    let mut text =
+        format!("## {name}: {}\n\n{asked}: {failed} of {all} failed.{origin}\n\n", suite.verdict);
+    for f in suite.findings.iter().take(KINDS_MAX) {
+        let title = code(&f.title());
+        let reason = code(&f.line());
+        let command = code(&f.command);
+        text.push_str(&format!("- **{title}** in {}\\\n  {reason}\\\n  {command}\n", f.named()));
+    }
+    if suite.findings.len() > KINDS_MAX {
+        text.push_str(&format!("- and {} more kinds\n", suite.findings.len() - KINDS_MAX));
+    }
+    let whole = suite.whole.iter().chain(&suite.warning).flat_map(|why| why.lines());
+    text.extend(whole.map(|line| format!("- {}\n", code(line.trim()))));
+    if text.ends_with("\n\n") { text } else { text + "\n" }
+}

@@ -1,0 +1,104 @@
+//! What the CI formats say about the sweep of one scenario: its failures, grouped by kind.
+
+use kernel::origin::Origin;
+use kernel::outcome::exit;
+use kernel::sweep::SweepResult;
+use kernel::sweep::kind::Kind;
+use kernel::sweep::tally::Kindred;
+
+use super::summary::Summary;
+use crate::table::short;
+use crate::terminal::Paint;
+use crate::text::grouped;
+
+/// Seeds of a kind that are named.
+const NAMED_MAX: usize = 10;
+/// Kinds on a page; GitHub takes a summary of 1 MiB at most.
+pub const KINDS_MAX: usize = 100;
+/// Characters of a reason.
+pub const REASON_MAX: usize = 300;
+
+/// Seeds that failed alike.
+pub struct Finding {
+    pub kind: Kind,
+    pub seeds: Vec<u64>,
+    /// What the first of them says.
+    pub reason: String,
+    pub command: String,
+    pub known: bool,
+    /// It is known, and known ones fail nothing.
+    pub excused: bool,
+}
+
+/// The sweep of one scenario.
+pub struct Suite {
+    pub name: String,
+    /// The scenario's file, if it has one here.
+    pub file: Option<String>,
+    /// Which seeds, and under what changes.
+    pub asked: String,
+    /// The build that ran the seeds.
+    pub origin: Option<Origin>,
+    /// That seeds which were recorded as failures have passed.
+    pub warning: Option<String>,
+    pub verdict: &'static str,
+    pub passed: u64,
+    pub seconds: f64,
+    pub findings: Vec<Finding>,
+    /// Why the sweep fails beside its seeds, if it does.
+    pub whole: Option<String>,
+}
+
+impl Finding {
+    pub fn title(&self) -> String {
+        let seen = if self.known { ", seen before" } else { "" };
+        format!("{} ({}{seen})", self.kind.check, self.kind.class)
+    }
+
+    pub fn line(&self) -> String {
+        short(&self.reason, REASON_MAX)
+    }
+
+    /// `3 seeds: 4, 9, 61`.
+    pub fn named(&self) -> String {
+        let seeds: Vec<String> = self.seeds.iter().take(NAMED_MAX).map(u64::to_string).collect();
+        match self.seeds.len() {
+            1 => format!("seed {}", seeds[0]),
+            n if n > NAMED_MAX => format!("{} seeds: {}, ...", grouped(n as u64), seeds.join(", ")),
+            n => format!("{n} seeds: {}", seeds.join(", ")),
+        }
+    }
+}
+
+impl Suite {
+    pub fn new(result: &SweepResult, file: Option<String>) -> Suite {
+        let summary = Summary(result);
+        let tally = &result.tally;
+        let finding = |(kind, alike): (&Kind, &Kindred)| {
+            let known = tally.known.contains(kind);
+            Finding {
+                kind: kind.clone(),
+                seeds: alike.seeds.clone(),
+                reason: alike.first.text.clone(),
+                command: summary.again_elsewhere(&alike.first.failed),
+                known,
+                excused: known && tally.new_only,
+            }
+        };
+        let mut findings: Vec<Finding> = tally.kinds.iter().map(finding).collect();
+        findings.sort_by_key(|finding| (finding.known, finding.seeds[0]));
+        Suite {
+            name: result.scenario.name.clone(),
+            file,
+            asked: format!("seeds {}{}", result.seeds, result.spec.changes.typed()),
+            origin: result.origin.clone(),
+            warning: result.warning.clone(),
+            verdict: summary.judgement().1,
+            passed: tally.passed(),
+            seconds: result.elapsed.as_secs_f64(),
+            findings,
+            whole: (result.exit_code_without_seeds() != exit::OK)
+                .then(|| summary.reasons(Paint::Off)),
+        }
+    }
+}

@@ -1,0 +1,380 @@
+//! A sweep for people, as nextest ends: one line to paste per failure, what was reached now and then, what
+//! the faults did, what was measured, and for a clean sweep the failure rate that it excludes. Measures that
+//! count something also say in how many seeds it was seen: the share of seeds with a needless election.
+
+use std::ops::Deref;
+
+use host::text::quoted;
+use kernel::outcome::{Verdict, exit};
+use kernel::sweep::tally::{Acts, Failed, Inconclusive, Kindred, Reached, Spread};
+use kernel::sweep::{Gap, SweepResult};
+
+use super::{coverage, kept};
+use crate::glossary::{head, heads};
+use crate::html::Tone;
+use crate::run::idle::reasons_of;
+use crate::run::page::{asked_for, quoting};
+use crate::table::{row, table};
+use crate::terminal::Paint;
+use crate::text::{counted, grouped, quantity};
+
+/// The text of a sweep's result.
+#[derive(Clone, Copy)]
+pub struct Summary<'a>(pub &'a SweepResult);
+
+impl Deref for Summary<'_> {
+    type Target = SweepResult;
+
+    fn deref(&self) -> &SweepResult {
+        self.0
+    }
+}
+
+impl Summary<'_> {
+    /// The whole summary, for stdout.
+    pub fn render(&self) -> String {
+        let seconds = self.elapsed.as_secs_f64();
+        let paint = Paint::stdout();
+        let verdict = match self.judgement() {
+            (Tone::Good, word) => paint.good(word),
+            (Tone::Warn, word) => paint.warn(word),
+            (Tone::Bad, word) => paint.bad(word),
+        };
+        let name = &self.scenario.name;
+        let seeds = &self.seeds;
+        let done = grouped(self.tally.seeds);
+        let all = grouped(seeds.count());
+        let again =
+            if self.exit_code() == exit::INTERRUPTED { "; typed again, it goes on" } else { "" };
+        let typed = self.spec.changes.typed();
+        let origin = self.origin.as_ref().map_or(String::new(), |o| format!("  origin     {o}\n"));
+        format!(
+            "{name}   seeds {seeds}  {typed}  {done} of {all} in {seconds:.1} s   {verdict}{again}\n\n\
+             {}{}{origin}  results    {}\n\n",
+            kept::render(&self.kept, paint),
+            self.body(paint),
+            self.results.display()
+        )
+    }
+
+    /// The sweep's verdict.
+    pub fn judgement(&self) -> (Tone, &'static str) {
+        match self.exit_code() {
+            exit::OK if self.scenario.shows.is_some() => (Tone::Good, "SHOWN"),
+            exit::OK => (Tone::Good, "PASS"),
+            exit::NOT_SHOWN if self.tally.share_reached(&self.scenario) == Some(false) => {
+                (Tone::Bad, "NOT SHOWN")
+            }
+            exit::LIMIT if self.tally.too_few(&self.scenario) => (Tone::Bad, "OUT OF TIME"),
+            exit::VACUOUS => (Tone::Bad, "NOT TESTED"),
+            exit::INTERRUPTED => (Tone::Warn, "INTERRUPTED"),
+            _ => (Tone::Bad, "FAIL"),
+        }
+    }
+
+    /// What to type to see a failure again.
+    pub fn again(&self, failed: &Failed) -> String {
+        self.command(if failed.what == Verdict::Flaky.word() { "verify" } else { "run" }, failed)
+    }
+
+    /// The same for a report that is read later, perhaps with another build.
+    pub fn again_elsewhere(&self, failed: &Failed) -> String {
+        let again = self.again(failed);
+        match self.origin.as_ref().filter(|_| failed.what != Verdict::Flaky.word()) {
+            Some(origin) => format!("{again} --recorded-by {}", origin.token()),
+            None => again,
+        }
+    }
+
+    /// A command for the run that failed.
+    pub fn command(&self, verb: &str, failed: &Failed) -> String {
+        let program = self.program;
+        let asked = quoted(&self.spec.scenario);
+        let seed = failed.seed;
+        let branch = failed.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
+        format!("{program} {verb} {asked} --seed {seed}{}{branch}", self.spec.changes.typed())
+    }
+
+    /// A line for each gap in merged results.
+    pub fn notes(&self) -> impl Iterator<Item = String> {
+        self.0.gaps.iter().map(|gap| match gap {
+            Gap::Seeds { count, first } => {
+                let named: Vec<String> = first.iter().map(u64::to_string).collect();
+                let more = if *count as usize > named.len() { ", ..." } else { "" };
+                format!("{} seeds are missing: {}{more}", grouped(*count), named.join(", "))
+            }
+            Gap::Shard { shard, finished, total, command } => {
+                format!(
+                    "shard {shard} has {} of {} seeds:  {command}",
+                    grouped(*finished),
+                    grouped(*total)
+                )
+            }
+            Gap::Directory(dir) => format!("{} holds no sweep", dir.display()),
+        })
+    }
+
+    /// All but the first and the last line: nothing in it depends on the wall clock.
+    pub fn body(&self, paint: Paint) -> String {
+        let notes: String = self.notes().map(|note| format!("  {note}\n")).collect();
+        let failures = self.failures(paint);
+        let sometimes = self.sometimes(paint);
+        if self.tally.mistake.is_some() && self.tally.failed == self.tally.seeds {
+            // What faults did and what was measured says nothing about a test that does not work.
+            return format!("{notes}{failures}\n");
+        }
+        let parts = [
+            notes,
+            failures,
+            sometimes,
+            self.faults(paint),
+            coverage::render(&self.tally.coverage),
+            self.measures(),
+        ];
+        let mut text: String =
+            parts.into_iter().filter(|p| !p.is_empty()).map(|p| format!("{p}\n")).collect();
+        text.push_str(&self.verdict(paint));
+        text
+    }
+
+    /// What may fail a sweep beside its seeds, a line each.
+    pub fn reasons(&self, paint: Paint) -> String {
+        let notes = self.notes().map(|note| format!("  {note}\n"));
+        let unreached = self.tally.unreached(&self.scenario);
+        let unreached = unreached.iter().map(|name| format!("  {name} was never reached\n"));
+        let harmless =
+            self.tally.harmless(&self.scenario).then(|| "  no fault had an effect\n".to_string());
+        let ended = (self.exit_code() == exit::INTERRUPTED).then(|| "  interrupted\n".to_string());
+        let kept = kept::render(&self.kept, Paint::Off);
+        let kept =
+            kept.lines().filter(|line| line.contains("fails")).map(|line| format!("{line}\n"));
+        notes
+            .chain(unreached)
+            .chain(harmless)
+            .chain(self.tally.mistake.iter().map(|text| quoting("mistake in the test", text)))
+            .chain(ended)
+            .chain(kept)
+            .chain([self.verdict(paint)])
+            .collect()
+    }
+
+    fn failures(&self, paint: Paint) -> String {
+        let failures = &self.tally.failures;
+        let rows = failures.iter().map(|f| row([&f.what, &f.check, &self.again(f)])).collect();
+        let lines = if failures.is_empty() { String::new() } else { table(rows, 0, None) };
+        let head = paint.bad("FAIL");
+        let mut text = String::new();
+        for (line, failed) in lines.lines().zip(failures) {
+            text.push_str(&format!("  {head}  {line}\n"));
+            if let Some(why) = &failed.text {
+                text.push_str(&format!("        {why}\n"));
+            }
+        }
+        let known = self.tally.kinds.iter().filter(|(kind, _)| self.tally.known.contains(kind));
+        let mut more = self.tally.failed - failures.len() as u64;
+        let mut seen = String::new();
+        for (kind, Kindred { seeds, first, .. }) in known {
+            let count = seeds.len() as u64;
+            let again = self.again(&first.failed);
+            more -= if self.tally.new_only { count } else { 0 };
+            let head = paint.warn("seen before");
+            let count = grouped(count);
+            seen.push_str(&format!(
+                "  {head}, {count} of the seeds  {}  {}  {again}\n",
+                kind.class, kind.check
+            ));
+        }
+        if more > 0 {
+            text.push_str(&format!("  and {} more, in the results\n", grouped(more)));
+        }
+        for Kindred { seeds, first, .. } in self.tally.kinds.values() {
+            if first.failed.has_story() {
+                let label = format!("{}, first {}", counted(seeds.len() as u64, "seeds"), seeds[0]);
+                text.push_str(&quoting(&label, &first.text));
+            }
+        }
+        text.extend(self.tally.mistake.iter().map(|text| quoting("mistake in the test", text)));
+        text + &seen
+    }
+
+    fn sometimes(&self, paint: Paint) -> String {
+        let unreached = self.tally.unreached(&self.scenario);
+        let told = |(name, r): (&String, &Reached)| {
+            let count = match r.count {
+                0 if unreached.contains(&name.as_str()) => paint.bad("never: this fails the sweep"),
+                0 => "never".to_string(),
+                n => format!("{} times, in {} seeds", grouped(n), grouped(r.seeds)),
+            };
+            row([name, &count])
+        };
+        let rows: Vec<Vec<String>> = self.tally.sometimes.iter().map(told).collect();
+        section(const { head("sometimes") }, None, rows)
+    }
+
+    fn faults(&self, paint: Paint) -> String {
+        let told = |(kind, acts): (&String, &Acts)| {
+            let [drawn, fired, effects] = acts.map(grouped);
+            row([kind, &drawn, &fired, &effects])
+        };
+        let rows: Vec<Vec<String>> = self.tally.faults.iter().map(told).collect();
+        let idle =
+            self.tally.faults.iter().filter(|(_, [drawn, _, effects])| *drawn > 0 && *effects == 0);
+        let idle = idle.map(|(kind, [drawn, fired, _])| {
+            let times =
+                |n: u64| if n == 1 { "once".into() } else { format!("{} times", grouped(n)) };
+            let what = match fired {
+                0 => format!("{kind} was drawn {} and never fired", times(*drawn)),
+                _ => format!("{kind} fired {} and never had an effect", times(*fired)),
+            };
+            let reasons = self.tally.idle.get(kind).into_iter().flatten();
+            let why = reasons_of(reasons.map(|(why, count)| (why.as_str(), *count)));
+            let text = if why.is_empty() { what } else { format!("{what}: {why}") };
+            format!("  {}\n", paint.warn(&text))
+        });
+        let idle: String = idle.collect();
+        let harmless = match self.tally.harmless(&self.scenario) {
+            true => {
+                let text = "no fault had an effect in any seed: this fails the sweep";
+                format!("  {}\n", paint.bad(text))
+            }
+            false => String::new(),
+        };
+        section(
+            const { head("faults") },
+            Some(row(const { heads(["", "drawn", "fired", "effects"]) })),
+            rows,
+        ) + &idle
+            + &harmless
+    }
+
+    fn measures(&self) -> String {
+        let told = |name: &str| {
+            let Spread { p50, max, unit, seeds, seeds_nonzero, .. } = self.tally.measure(name)?;
+            let seen = seeds_nonzero.map_or(String::new(), |n| {
+                format!("{} of {}", grouped(n as u64), grouped(seeds as u64))
+            });
+            Some(row([name, &quantity(p50, unit), &quantity(max, unit), &seen]))
+        };
+        let rows: Vec<Vec<String>> =
+            asked_for(&self.scenario).into_iter().filter_map(told).collect();
+        section(
+            const { head("measures") },
+            Some(row(const { heads(["", "p50", "max", "in seeds"]) })),
+            rows,
+        )
+    }
+
+    fn verdict(&self, paint: Paint) -> String {
+        let t = &self.tally;
+        let mut text = String::new();
+        if t.cut_short {
+            let done = grouped(t.seeds);
+            let limit = self.scenario.ci.seconds;
+            let all = grouped(self.seeds.count());
+            let line =
+                format!("out of time: ci.seconds = {limit} passed after {done} of {all} seeds");
+            let rest = match t.too_few(&self.scenario) {
+                true => format!(", and ci.seeds asks for {}", grouped(self.scenario.ci.seeds)),
+                false => String::new(),
+            };
+            text.push_str(&format!("  {}\n", paint.bad(&format!("{line}{rest}"))));
+        }
+        if let Some(shows) = &self.scenario.shows {
+            let wanted = host::unit::show_ratio(shows.share);
+            let shown = grouped(t.shown);
+            let seeds = grouped(t.seeds);
+            text.push_str(&format!(
+                "  shown by {shown} of {seeds} seeds; wanted: {wanted}{}\n",
+                self.unshown()
+            ));
+        }
+        if t.branches.0 > 0 {
+            let all = grouped(t.branches.0);
+            let seeds = grouped(t.branches.1);
+            text.push_str(&format!(
+                "  {all} branches from {seeds} seeds; faults and sometimes include branches\n"
+            ));
+        }
+        text.push_str(&self.inconclusive(paint));
+        text.push_str(&self.checked());
+        let failed = grouped(t.failed);
+        let seeds = grouped(t.seeds);
+        match t.upper_bound() {
+            Some(bound) => {
+                // Two significant digits.
+                let decimals = (-(bound * 100.0).log10().floor() + 1.0).max(0.0) as usize;
+                let rate = format!("failure rate below {:.decimals$}%", bound * 100.0);
+                text.push_str(&format!("  0 of {seeds} failed: {rate} (95% confidence)\n"));
+            }
+            None => text.push_str(&format!("  {failed} of {seeds} failed\n")),
+        }
+        text
+    }
+
+    /// The seeds without a verdict, whether they are too many, and why the first has none.
+    fn inconclusive(&self, paint: Paint) -> String {
+        let t = &self.tally;
+        let told = |verdict: Verdict, seeds: &Inconclusive, most, are_too_many: bool| {
+            let Some(first) = seeds.first.first() else { return String::new() };
+            let share = seeds.seeds as f64 * 100.0 / t.seeds as f64;
+            let named: Vec<String> = seeds.first.iter().map(u64::to_string).collect();
+            let more = if seeds.seeds as usize > named.len() { ", ..." } else { "" };
+            let text = format!(
+                "{}: {} of {} seeds ({share:.1}%, limit {}): {}{more}",
+                verdict.word(),
+                grouped(seeds.seeds),
+                grouped(t.seeds),
+                host::unit::show_ratio(most),
+                named.join(", ")
+            );
+            let reason = seeds.reason.iter().map(|why| quoting(&format!("seed {first}"), why));
+            let text = if are_too_many { paint.bad(&text) } else { text };
+            format!("  {text}\n{}", reason.collect::<String>())
+        };
+        told(Verdict::Unknown, &t.unknown, t.tolerance.unknown_max, t.undecided_too_often())
+            + &told(Verdict::Vacuous, &t.starved, t.tolerance.vacuous_max, t.starved_too_often())
+            + if t.starved.seeds > 0 && t.passed() + t.failed == 0 {
+                "  no seed tested anything\n"
+            } else {
+                ""
+            }
+    }
+
+    /// What the seeds that passed have checked.
+    fn checked(&self) -> String {
+        let t = &self.tally;
+        if t.passed() == 0 {
+            return String::new();
+        }
+        let counts: Vec<String> =
+            t.checked.iter().map(|checked| counted(checked.count, &checked.what)).collect();
+        let colon = if counts.is_empty() { "" } else { ": " };
+        let text = format!("{}{colon}{}", counted(t.passed(), "seeds passed"), counts.join(", "));
+        format!("  {text}\n")
+    }
+
+    /// The first seeds that did not show it.
+    fn unshown(&self) -> String {
+        let seeds: Vec<String> = self.tally.unshown.iter().map(u64::to_string).collect();
+        let more = (self.tally.seeds - self.tally.shown) as usize - seeds.len();
+        let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+        match seeds.is_empty() {
+            true => String::new(),
+            false => format!("; not by {}{more}", seeds.join(", ")),
+        }
+    }
+}
+
+fn section(heading: &str, columns: Option<Vec<String>>, rows: Vec<Vec<String>>) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let right = columns.as_ref().map(|_| 1);
+    let columns = columns.into_iter();
+    let mut all: Vec<Vec<String>> = columns.chain(rows).collect();
+    if right.is_some() {
+        all[0][0] = heading.to_string();
+        return table(all, 2, right);
+    }
+    format!("  {heading}\n{}", table(all, 4, None))
+}

@@ -1,0 +1,134 @@
+//! Where text leaves the program. A reader who closes stdout early, as `head` does, has seen enough: the
+//! program ends quietly and with 0, whatever it was doing; else the code would hang on how much a pipe
+//! holds. A full disk behind stdout is an error of input/output. Colours are the few of a plain terminal
+//! and appear only there, and never when `NO_COLOR` is set.
+//!
+//! Output quotes what users' programs print, so all of it goes through [`inert`].
+
+use std::borrow::Cow;
+use std::io::{self, ErrorKind, IsTerminal, Write};
+
+use kernel::outcome::exit;
+
+/// Writes results to stdout.
+pub fn out(text: &str) {
+    let mut stdout = io::stdout().lock();
+    let written =
+        stdout.write_all(inert(text, Paint::stdout()).as_bytes()).and_then(|()| stdout.flush());
+    match written {
+        Ok(()) => {}
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => std::process::exit(exit::OK),
+        Err(error) => {
+            err(&format!("error: stdout: {error}\n"));
+            std::process::exit(exit::IO);
+        }
+    }
+}
+
+/// Writes errors and progress to stderr; if that is gone there is nobody left to tell.
+pub fn err(text: &str) {
+    err_raw(&inert(text, Paint::Off));
+}
+
+/// Writes the program's own terminal controls and workflow commands to stderr, unescaped.
+pub fn err_raw(text: &str) {
+    let mut stderr = io::stderr().lock();
+    let _ = stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush());
+}
+
+/// The escape sequences of [`Paint`].
+const COLOURS: [&str; 6] = ["\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[32m", "\x1b[33m", "\x1b[1;31m"];
+
+/// Text that neither a terminal nor a CI runner acts on. Control characters become `\u001b`, except for
+/// newlines, tabs and our own colours. So does the first character of a workflow command: `::` at the start
+/// of a line, or `##[` and `##vso[` anywhere. Inside a JSON string these escapes mean the same text.
+fn inert(text: &str, paint: Paint) -> Cow<'_, str> {
+    let mut escaped = String::new();
+    let mut copied = 0;
+    let mut is_line_start = true;
+    for (at, c) in text.char_indices() {
+        let rest = &text[at..];
+        let is_active = match c {
+            '\n' | '\t' => false,
+            '\x1b' => paint == Paint::Off || !COLOURS.iter().any(|colour| rest.starts_with(colour)),
+            ':' => is_line_start && rest.starts_with("::"),
+            '#' => rest.starts_with("##[") || rest.starts_with("##vso["),
+            _ => c.is_control(),
+        };
+        is_line_start = c == '\n' || (is_line_start && c.is_whitespace());
+        if is_active {
+            escaped.push_str(&format!("{}\\u{:04x}", &text[copied..at], u32::from(c)));
+            copied = at + c.len_utf8();
+        }
+    }
+    if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(escaped + &text[copied..]) }
+}
+
+/// Whether to colour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Paint {
+    /// Plain text.
+    Off,
+    /// ANSI colours.
+    On,
+}
+
+impl Paint {
+    /// As stdout wants it.
+    pub fn stdout() -> Paint {
+        let refused = std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
+        if !refused && io::stdout().is_terminal() { Paint::On } else { Paint::Off }
+    }
+
+    fn code(self, code: &str, text: &str) -> String {
+        match self {
+            Paint::Off => text.to_string(),
+            Paint::On => format!("\x1b[{code}m{text}\x1b[0m"),
+        }
+    }
+
+    /// Good news.
+    pub fn good(self, text: &str) -> String {
+        self.code("32", text)
+    }
+
+    /// Bad news.
+    pub fn bad(self, text: &str) -> String {
+        self.code("1;31", text)
+    }
+
+    /// To be noticed.
+    pub fn warn(self, text: &str) -> String {
+        self.code("33", text)
+    }
+
+    /// Beside the point.
+    pub fn dim(self, text: &str) -> String {
+        self.code("2", text)
+    }
+
+    /// Headings.
+    pub fn bold(self, text: &str) -> String {
+        self.code("1", text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_programs_text_stays_text() {
+        let text = "a\x1b[2J\r\x07\u{9b}\n  ::error::x ##[error] std::io\n";
+        let escaped =
+            "a\\u001b[2J\\u000d\\u0007\\u009b\n  \\u003a:error::x \\u0023#[error] std::io\n";
+        assert_eq!(inert(text, Paint::On), escaped);
+        let coloured = Paint::On.bad("FAIL");
+        assert_eq!(inert(&coloured, Paint::On), coloured);
+        assert!(!inert(&coloured, Paint::Off).contains('\x1b'));
+        let json = serde_json::json!(text);
+        let read: serde_json::Value =
+            serde_json::from_str(&inert(&json.to_string(), Paint::Off)).unwrap();
+        assert_eq!(read, json);
+    }
+}

@@ -1,0 +1,1 @@
+//! Measures machines, chooses timeouts for them, and compares predictions with real runs.
