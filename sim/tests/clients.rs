@@ -11,6 +11,9 @@ use crate::pages;
 use crate::program::{command, json_lines, root, scratch};
 use crate::programs::tool_works;
 
+/// The interpreter in the shebang lines of these tests and of the manual, whatever is on `PATH`.
+const PYTHON: &str = "/usr/bin/python3";
+
 /// A directory in which a test writes its files and runs the program.
 struct Lab(PathBuf);
 
@@ -233,7 +236,7 @@ fn a_server_that_a_fault_keeps_from_starting_is_a_finding() {
 
 #[test]
 fn a_server_that_a_fault_hangs_before_the_first_write_is_a_finding() {
-    if !tool_works(&["python3", "--version"]) {
+    if !tool_works(&[PYTHON, "--version"]) {
         return;
     }
     let lab = Lab::new("hangs");
@@ -319,7 +322,7 @@ http.server.ThreadingHTTPServer((sys.argv[1], 8080), Store).serve_forever()
 
 #[test]
 fn a_store_without_fsync_fails_whatever_the_duration() {
-    if !tool_works(&["python3", "--version"]) {
+    if !tool_works(&[PYTHON, "--version"]) {
         return;
     }
     let lab = Lab::new("fsync");
@@ -337,7 +340,7 @@ fn a_store_without_fsync_fails_whatever_the_duration() {
 
 #[test]
 fn a_wrong_setup_is_named_and_stops_the_storm() {
-    if !tool_works(&["python3", "--version"]) {
+    if !tool_works(&[PYTHON, "--version"]) {
         return;
     }
     let lab = Lab::new("setup");
@@ -397,7 +400,7 @@ fn a_storm_is_a_sweep() {
 
 #[test]
 fn the_clients_of_the_manual_tell_a_durable_redis_from_a_forgetful_one() {
-    if !tool_works(&["redis-server", "--version"]) || !tool_works(&["python3", "--version"]) {
+    if !tool_works(&["redis-server", "--version"]) || !tool_works(&[PYTHON, "--version"]) {
         return;
     }
     let page = fs::read_to_string(root().join("sim/docs/clients.md")).unwrap();

@@ -17,7 +17,9 @@ fn conform() -> PathBuf {
 
 /// Whether an optional tool works, judged by running `probe`. If it does not, the caller returns early.
 pub fn tool_works(probe: &[&str]) -> bool {
-    let error = match Command::new(probe[0]).args(&probe[1..]).output() {
+    // The simulator looks for programs in these directories, not in the caller's `PATH`.
+    let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+    let error = match Command::new(probe[0]).args(&probe[1..]).env("PATH", path).output() {
         Ok(output) if output.status.success() => return true,
         Ok(output) => format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)),
         Err(error) => error.to_string(),
