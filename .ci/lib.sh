@@ -5,6 +5,7 @@
 ci_dir=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 
 # The release whose public API must keep compiling.
+# shellcheck disable=SC2034  # used by the scripts that source this file
 release_commit=f94f6b12bab7dc66edc0b58a3c35f3ae8ab6cad7
 
 # fail MESSAGE: prints MESSAGE and exits with 1.

@@ -191,8 +191,8 @@ fn commands(text: &str) -> Vec<Vec<String>> {
     found
 }
 
-/// They write into the work tree, want a file or take minutes; `.ci/run` has `update-results --check`, which
-/// reproduces each report, and other tests have the rest.
+/// They write into the work tree, want a file or take minutes; `.ci/run --full` has `update-results --check`,
+/// which reproduces each report, and other tests have the rest.
 const ELSEWHERE: [&str; 5] =
     ["update-results", "reproduce", "--keep", "--update-results", "FILE.jsonl"];
 
