@@ -298,7 +298,7 @@ mod tests {
     fn options_belong_to_the_run_that_they_follow() {
         let [a, b] = split(&words("swarm@7 --plant x --set k=v swarm@8 --interleaving=2")).unwrap();
         assert_eq!(
-            (a.changes.0.plants, a.changes.sets.len(), a.changes.interleaving),
+            (a.changes.plants.clone(), a.changes.sets.len(), a.changes.interleaving),
             (words("x"), 1, 0)
         );
         assert_eq!((b.what.as_str(), b.changes.interleaving), ("swarm@8", 2));
