@@ -31,13 +31,12 @@ use kernel::history::Trace;
 use kernel::outcome::exit;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
-use kernel::shrink::Failure as Kind;
+use kernel::shrink::{self, Failure as Kind};
 use serde_json::{Value, json};
 
 use crate::args::{Format, seeds};
 use crate::guide::Guide;
 use crate::hunt::{Hunt, Wait, search};
-use crate::shrink;
 use kernel::error::Error;
 use kernel::parallel::locked;
 use kernel::parallel::{each, jobs};
@@ -281,8 +280,9 @@ fn shrink_each(
         let options = quarry.options(seed);
         let budget = args.shrink_budget;
         let jobs = jobs(args.jobs);
-        let size =
-            shrink::size(session, &quarry.swarms[at], &options, budget, jobs, interrupt.stop());
+        let size = shrink::size(session, &quarry.swarms[at], &options, budget, jobs, &|| {
+            interrupt.is_stopped()
+        });
         if let Some(size) = size {
             locked(board).shrunk.insert(i, size);
         }

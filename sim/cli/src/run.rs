@@ -6,7 +6,6 @@
 //! digest, virtual_ns, events, polls, measures, units, sometimes, faults, shown, cure}`, where `cure` has
 //! the same shape or is null. Faults that fired can be kept as a plan file that replays them exactly.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -17,7 +16,6 @@ use kernel::history::Trace;
 use kernel::observe::{Audience, Observer};
 use kernel::outcome::{Examined, Outcome, Verdict, exit};
 use kernel::plan::Plan;
-use kernel::registry::Registry;
 use kernel::result::SeedResult;
 use kernel::run::{Options, examine};
 use kernel::scenario::Scenario;
@@ -35,7 +33,7 @@ use kernel::origin::Origin;
 use kernel::parallel::locked;
 use kernel::replay;
 use kernel::replay::Replay;
-use kernel::session::{Session, known};
+use kernel::session::Session;
 use report::interrupt::Interrupt;
 use report::progress::{Progress, meanwhile};
 use report::run::page::{Figures, Page};
@@ -57,7 +55,7 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
     }
     let (examined, film) = recorded(session, args, &scenario, &options)?;
     let outcome = &examined.outcome;
-    check_columns(session.registry, &scenario, outcome)?;
+    session.check_columns(&scenario, outcome)?;
     let plan = options.plan.clone();
     let branch = plan.as_ref().and_then(|plan| plan.branch);
     let base = Options { weave: args.changes.interleaving, plan, branch, ..Options::seed(seed) };
@@ -295,25 +293,4 @@ fn why(
 fn kept(plan: Plan, outcome: &Outcome) -> Plan {
     let Plan { mask, sky, load, branch, .. } = plan;
     Plan { mask, sky, load, branch, ..outcome.plan() }
-}
-
-/// A scenario may only print measures that there are. Which these are, a run says that came to its end, and
-/// the registry, for those that a run has only if something happened in it.
-pub fn check_columns(
-    registry: &Registry,
-    scenario: &Scenario,
-    outcome: &Outcome,
-) -> Result<(), Error> {
-    if outcome.verdict == Verdict::Fail {
-        return Ok(());
-    }
-    let measured = outcome.measures.iter().map(|m| m.name);
-    let names = measured.chain(registry.measures.iter().map(|(word, _)| *word));
-    let names: BTreeSet<&str> = names.collect();
-    let complaint = format!("{}: measure.columns: no measure", scenario.name);
-    for name in &scenario.columns {
-        let known = known(name, names.iter().copied(), &complaint);
-        known.map_err(|failure| Error::data(failure.text))?;
-    }
-    Ok(())
 }

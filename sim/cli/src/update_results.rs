@@ -27,7 +27,6 @@ use crate::delta::delta;
 use crate::document;
 use crate::gather::{Order, gather};
 use crate::index::index;
-use crate::run::check_columns;
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::parallel::{each, jobs};
@@ -212,7 +211,7 @@ fn result(
     });
     let Examined { outcome, evidence, .. } = outcome?;
     let cure = cure.transpose()?.map(|cure| cure.outcome);
-    check_columns(session.registry, scenario, &outcome)?;
+    session.check_columns(scenario, &outcome)?;
     let page = Page {
         evidence: &evidence,
         cure: cure.as_ref(),

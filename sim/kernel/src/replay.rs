@@ -1,17 +1,20 @@
 //! Replaying a recorded failure. The `[expect]` of a plan records how it failed and under which origin. When
 //! the failure does not recur, a [`Replay`] says what has changed since.
 
+use std::path::{Path, PathBuf};
+
 use seed::outcome::{Outcome, exit};
-use seed::plan::Expect;
+use seed::plan::{Expect, Plan};
 use seed::scenario::Scenario;
 use serde::Serialize;
 
 use crate::changes::Changes;
 use crate::error::Error;
+use crate::files::write_atomically;
 use crate::kept;
 use crate::origin::Origin;
 use crate::session::Session;
-use crate::shrink::Failure as Kind;
+use crate::shrink::{Failure as Kind, ShrinkResult};
 
 /// The `[expect]` that records this run; `None` if it did not fail.
 pub fn expectation(
@@ -21,16 +24,54 @@ pub fn expectation(
     outcome: &Outcome,
 ) -> Result<Option<Expect>, Error> {
     let Some(kind) = Kind::of(outcome, scenario) else { return Ok(None) };
-    Ok(Some(Expect {
-        check: kind.check,
+    expect(&session.root(), changes, scenario, &kind, &outcome.digest).map(Some)
+}
+
+fn expect(
+    root: &Path,
+    changes: &Changes,
+    scenario: &Scenario,
+    kind: &Kind,
+    digest: &str,
+) -> Result<Expect, Error> {
+    Ok(Expect {
+        check: kind.check.clone(),
         class: kind.class.word().to_string(),
         plants: changes.plants.clone(),
         sets: changes.sets.iter().map(|(key, value)| format!("{key}={value}")).collect(),
         mute: changes.mute.clone(),
         weave: changes.interleaving,
-        digest: outcome.digest.clone(),
-        envelope: kept::envelope(&session.root(), scenario)?,
-    }))
+        digest: digest.to_string(),
+        envelope: kept::envelope(root, scenario)?,
+    })
+}
+
+/// A plan that was written to a file.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SavedPlan {
+    /// The file, relative to the project's root unless it is absolute.
+    pub path: PathBuf,
+    /// The changes that replay it.
+    pub changes: Changes,
+}
+
+/// Writes the smallest plan of a seed that was shrunk under `changes`: to `directory`, or without one to the
+/// kept plans of the project at `root`.
+pub fn save_shrunk(
+    root: &Path,
+    directory: Option<&Path>,
+    changes: &Changes,
+    result: &ShrinkResult,
+) -> Result<SavedPlan, Error> {
+    let best = &result.best;
+    let mut changes = Changes { interleaving: best.case.weave, ..changes.clone() };
+    let expect = expect(root, &changes, &result.scenario, &result.failure, &best.digest)?;
+    let plan = Plan { expect: Some(expect), ..best.case.plan.clone() };
+    let path = kept::path(root, &plan, directory)?;
+    write_atomically(&root.join(&path), &plan.artifact())?;
+    changes.plan = Some(path.clone());
+    Ok(SavedPlan { path, changes })
 }
 
 /// A run compared with the recorded failure that it replays.

@@ -1,12 +1,14 @@
 //! A [`Session`] turns names into things that can run: scenarios, plans and run options. Names are checked
 //! before the first run, so a typo is a usage error with a suggestion and not the failure of every seed.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use host::settings::nearest;
 use host::text::{self, is_toml};
 use seed::history::Trace;
+use seed::outcome::{Outcome, Verdict};
 use seed::plan::Plan;
 use seed::registry::Registry;
 use seed::run::Options;
@@ -138,6 +140,22 @@ impl Session {
             ))),
             _ => Ok(plan),
         }
+    }
+
+    /// Checks that the scenario's `measure.columns` name existing metrics: those of a run that reached its
+    /// end, and those of the registry, which a run reports only if their event occurred.
+    pub fn check_columns(&self, scenario: &Scenario, outcome: &Outcome) -> Result<(), Error> {
+        if outcome.verdict == Verdict::Fail {
+            return Ok(());
+        }
+        let measured = outcome.measures.iter().map(|m| m.name);
+        let registered = self.registry.measures.iter().map(|(name, _)| *name);
+        let names: BTreeSet<&str> = measured.chain(registered).collect();
+        let complaint = format!("{}: measure.columns: no measure", scenario.name);
+        for name in &scenario.columns {
+            known(name, names.iter().copied(), &complaint).map_err(|e| Error::data(e.text))?;
+        }
+        Ok(())
     }
 }
 

@@ -11,6 +11,7 @@ pub mod interrupt;
 pub mod layout;
 pub mod progress;
 pub mod run;
+pub mod shrink;
 pub mod sweep;
 pub mod table;
 pub mod terminal;
