@@ -91,9 +91,6 @@ pub enum Command {
     /// One run for `verify`, in a process of its own.
     #[command(hide = true)]
     Witness(Witness),
-    /// Runs seeds of cells for `study`, in a process of its own.
-    #[command(hide = true)]
-    Gauge(crate::study::gauge::Args),
     /// One real run for `compare`.
     #[command(hide = true)]
     RealRun(crate::compare::RunArgs),

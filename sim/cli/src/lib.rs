@@ -67,7 +67,7 @@ use report::terminal;
 /// Runs the program with the words of this registry; the result is its exit code.
 pub fn main(registry: Registry) -> i32 {
     let session = Session::new(kernel::run::leak(registry)).with_notes(report::progress::note);
-    if let Some(served) = kernel::sweep::serve_if_worker(&session) {
+    if let Some(served) = kernel::serve_if_worker(&session) {
         return exit_code(served.map(|()| exit::OK));
     }
     let program = session.registry.program();
@@ -124,7 +124,6 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Error> {
         Command::Cause(args) => cause::cause(session, &args),
         Command::Witness(args) => witness::witness(session, &args),
         Command::Study(args) => study::study(session, &args),
-        Command::Gauge(args) => study::gauge::gauge(session, &args),
     }
 }
 

@@ -8,12 +8,14 @@ pub mod constants;
 pub mod load;
 pub mod shape;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use host::unit::{nanos, show_quantiles};
 use kernel::profile::Hardware;
 
 use kernel::error::Error;
+use kernel::scenario::Scenario;
 use kernel::session::Session;
 
 use constants::Constants;
@@ -79,6 +81,29 @@ impl MachineArgs {
         Ok(constants)
     }
 
+    /// The settings that move a scenario to this machine.
+    pub fn settings(
+        &self,
+        session: &Session,
+        scenario: &str,
+    ) -> Result<Vec<(String, String)>, Error> {
+        let mut sets: Vec<_> =
+            self.profile.iter().map(|p| ("profile".to_string(), p.clone())).collect();
+        let own = session.scenario(scenario, &[])?;
+        let other = session.scenario(scenario, &sets)?;
+        let free: Vec<&str> = priced(&own).difference(&priced(&other)).copied().collect();
+        if !free.is_empty() {
+            let profile = self.name();
+            let free = free.join(", ");
+            session.note(&format!(
+                "warning: {profile} has no price for {free}: that work takes no time\n"
+            ));
+        }
+        let given = self.given(&other.profile.hardware)?.into_iter();
+        sets.extend(given.map(|(constant, value, _)| (format!("profile.{constant}"), value)));
+        Ok(sets)
+    }
+
     /// What was given in place of such a machine's constants: name, value, and the flag as it was typed.
     pub fn given(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Error> {
         let mut given = Vec::new();
@@ -109,6 +134,11 @@ impl MachineArgs {
         let from = if self.profile.is_some() { HALF + 1 } else { ALL };
         Ok(known.on_top_of(from, |p| nanos(base(p))))
     }
+}
+
+/// The kinds of work that take time on a scenario's machine.
+fn priced(scenario: &Scenario) -> BTreeSet<&str> {
+    scenario.profile.constants.iter().filter_map(|constant| constant.price_of()).collect()
 }
 
 /// A quantile of the round trip between two hosts.

@@ -37,10 +37,13 @@ pub mod replay;
 pub mod result;
 pub mod result_store;
 pub mod seeds;
+mod serve;
 pub mod session;
 pub mod shrink;
 pub mod study;
 pub mod sweep;
 pub mod text;
 pub mod verify;
-pub mod worker;
+mod worker;
+
+pub use serve::serve_if_worker;

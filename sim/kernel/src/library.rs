@@ -15,7 +15,6 @@ use std::path::{Path, PathBuf};
 use host::settings::nearest;
 use host::text::{self, Unread, is_toml, quoted};
 
-use crate::study::Study;
 pub use incidents::Told;
 use seed::doc::{Doc, Item, Problem, Value};
 use seed::registry::{Builtin, Registry, unknown};
@@ -34,7 +33,7 @@ pub enum LoadError {
 
 /// Scenarios and profiles by name.
 pub struct Library {
-    registry: &'static Registry,
+    pub(crate) registry: &'static Registry,
     root: Option<PathBuf>,
 }
 
@@ -132,22 +131,16 @@ impl Library {
         self.title_in("studies", &self.registry.studies, name)
     }
 
-    /// Loads a study by name or path.
-    pub fn study(&self, name_or_path: &str) -> Result<Study, LoadError> {
-        let (name, file, text) = self.study_file(name_or_path)?;
-        let doc = Doc::parse(&file, &text, "").map_err(LoadError::Data)?;
-        let mut study = Study::read(&name, &doc, self.registry).map_err(LoadError::Data)?;
-        beside(name_or_path, &mut study.scenario);
-        Ok(study)
-    }
-
     /// The text of a study's file.
     pub fn study_text(&self, name_or_path: &str) -> Result<String, LoadError> {
         Ok(self.study_file(name_or_path)?.2)
     }
 
     /// Name, file name and text.
-    fn study_file(&self, name_or_path: &str) -> Result<(String, String, String), LoadError> {
+    pub(crate) fn study_file(
+        &self,
+        name_or_path: &str,
+    ) -> Result<(String, String, String), LoadError> {
         if is_toml(name_or_path) {
             let path = Path::new(name_or_path);
             let name = path.file_stem().and_then(|s| s.to_str()).unwrap_or("study");
@@ -295,7 +288,7 @@ fn command(doc: &mut Doc) {
 }
 
 /// What a file names that is itself named by its path lies beside it, if there is such a file.
-fn beside(path: &str, name: &mut String) {
+pub(crate) fn beside(path: &str, name: &mut String) {
     let other = if is_toml(name) { name.clone() } else { format!("{name}.toml") };
     let file = Path::new(path).with_file_name(other);
     if is_toml(path) && file.is_file() {

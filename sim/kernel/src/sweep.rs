@@ -62,7 +62,7 @@ mod schedule;
 mod spec;
 mod state;
 pub mod tally;
-mod worker;
+pub(crate) mod worker;
 
 pub use config::{Directory, Policy, Resume, SeedList, SweepConfig};
 pub use merge::merge;
@@ -73,4 +73,3 @@ pub use runner::{Isolation, Spent, Workers};
 pub use spec::RunSpec;
 pub use state::Event;
 pub use tally::{Tally, Tolerance};
-pub use worker::serve_if_worker;

@@ -1,4 +1,4 @@
-//! Shortens text that comes from nodes and programs.
+//! Text helpers for diagnostics.
 
 /// The first `chars_max` characters of a text, and an ellipsis if it has more.
 pub fn clipped(text: &str, chars_max: usize) -> String {
@@ -6,4 +6,17 @@ pub fn clipped(text: &str, chars_max: usize) -> String {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_string(),
     }
+}
+
+/// `1234567` as `1 234 567`.
+pub fn grouped(n: u64) -> String {
+    let digits = n.to_string();
+    let mut out = String::new();
+    for (i, digit) in digits.chars().enumerate() {
+        if i > 0 && (digits.len() - i).is_multiple_of(3) {
+            out.push(' ');
+        }
+        out.push(digit);
+    }
+    out
 }

@@ -12,6 +12,7 @@ pub mod layout;
 pub mod progress;
 pub mod run;
 pub mod shrink;
+pub mod study;
 pub mod sweep;
 pub mod table;
 pub mod terminal;

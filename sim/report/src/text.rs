@@ -1,6 +1,6 @@
 //! Numbers, quantities and times as people read them.
 
-pub use kernel::text::clipped;
+pub use kernel::text::{clipped, grouped};
 
 /// Text with its long exact quantities as people read them: times from 1 ms up in milliseconds to three
 /// places, shorter ones in microseconds, sizes from 1 000 bytes up in kilobytes. Only what is shown goes
@@ -22,19 +22,6 @@ pub fn legible(text: &str) -> String {
         }
     };
     text.split(' ').map(word).collect::<Vec<_>>().join(" ")
-}
-
-/// `1234567` as `1 234 567`.
-pub fn grouped(n: u64) -> String {
-    let digits = n.to_string();
-    let mut out = String::new();
-    for (i, digit) in digits.chars().enumerate() {
-        if i > 0 && (digits.len() - i).is_multiple_of(3) {
-            out.push(' ');
-        }
-        out.push(digit);
-    }
-    out
 }
 
 /// A number with a plural phrase, whose first plural noun is made singular for 1: "1 write acknowledged".

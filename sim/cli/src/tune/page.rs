@@ -16,12 +16,12 @@ use super::search::{Answer, waited_ms};
 use super::systems::Timing;
 use super::trial::{Met, Price};
 use crate::machine::load::Load;
-use crate::study::interval;
 use host::text::quoted;
 use report::chart::plane::{Plane, Spot};
 use report::glossary::head;
 use report::html::Tone;
 use report::layout::{Layout, Part};
+use report::study::interval;
 use report::table::row;
 
 /// So many seeds show, 19 times in 20, what happens in one of 20.

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kernel::outcome::exit;
 use kernel::run::Options;
@@ -16,10 +16,11 @@ use kernel::study::statistics::Summary;
 use super::case::{Case, KEYS, Test};
 use super::systems::Timing;
 use super::trouble::{DAYS, Trouble};
-use crate::study;
 use kernel::error::Error;
 use kernel::files::write_atomically;
+use kernel::parallel::jobs;
 use kernel::session::Session;
+use kernel::study::{StudyConfig, StudyRunner};
 
 /// What is measured, in the order of `MEASURES`.
 #[derive(Clone, Copy)]
@@ -206,15 +207,22 @@ impl Bench<'_> {
         }
         let file = self.dir.join(format!("{name}_study.toml"));
         write_atomically(&file, &text)?;
-        let finished =
-            study::answer(self.session, &file, self.jobs, self.stop)?.ok_or(Halt::Stopped)?;
-        if finished.code != exit::OK {
+        let mut config = StudyConfig::new(&file.display().to_string());
+        config.jobs = jobs(self.jobs);
+        config.directory = Some(file.with_extension(""));
+        config.replace_foreign = true;
+        config.quiet = true;
+        let stop = self.stop;
+        let runner = StudyRunner::new(self.session, config)?;
+        let result =
+            runner.run(&|| stop.load(Ordering::SeqCst), &mut |_| {})?.ok_or(Halt::Stopped)?;
+        if result.exit_code != exit::OK {
             let program = self.session.registry.program();
-            let file = crate::quoted(&file.to_string_lossy());
+            let file = host::text::quoted(&file.to_string_lossy());
             let text = format!("runs failed; to see which: {program} study {file}");
-            return Err(Error::new(finished.code, text).into());
+            return Err(Error::new(result.exit_code, text).into());
         }
-        Ok(finished.table.cells)
+        Ok(result.table.cells)
     }
 
     /// Whether settings hold in the first so many seeds. It ends with the first test that says no, and tries

@@ -13,9 +13,9 @@
 //! Left out: corrections for having compared many cells; a margin is that of one comparison.
 
 use super::column::{figure, shown_in};
+use super::definition::{Constraint, Recommend, Study};
 use super::design::spoken;
 use super::statistics::{Estimate, Summary, difference, removed};
-use super::{Constraint, Recommend, Study};
 use seed::check::Unit;
 
 /// What a cell came to.

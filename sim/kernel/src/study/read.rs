@@ -11,8 +11,9 @@ use host::settings::{Text, Word, nearest};
 use host::unit::{parse_duration, parse_size};
 
 use super::column::Column;
+use super::definition::{Constraint, Map, Recommend, Study};
 use super::design::{CELLS_MAX, Design, Param};
-use super::{Constraint, Map, Recommend, Study};
+use crate::library::{Library, LoadError, beside};
 use seed::check::Unit;
 use seed::doc::{Doc, Problem, Reader};
 use seed::registry::Registry;
@@ -54,6 +55,17 @@ host::settings! {
         y: Text = "";
         /// How colours follow it.
         scale: Scale = "linear";
+    }
+}
+
+impl Library {
+    /// Loads a study by name or path.
+    pub fn study(&self, name_or_path: &str) -> Result<Study, LoadError> {
+        let (name, file, text) = self.study_file(name_or_path)?;
+        let doc = Doc::parse(&file, &text, "").map_err(LoadError::Data)?;
+        let mut study = Study::read(&name, &doc, self.registry).map_err(LoadError::Data)?;
+        beside(name_or_path, &mut study.scenario);
+        Ok(study)
     }
 }
 

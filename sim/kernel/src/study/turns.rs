@@ -8,8 +8,8 @@
 //! together; then the last part says in how many of its cells it holds.
 
 use super::advice::Table;
+use super::definition::{Constraint, Study};
 use super::design::{Design, spoken};
-use super::{Constraint, Study};
 
 /// So many parameters are named one below the other.
 const DEPTH: usize = 2;

@@ -37,7 +37,7 @@ pub enum Isolation {
     /// with it, and neither memory nor wall time is limited.
     #[default]
     Threads,
-    /// In copies of this executable, whose `main` must call [`serve_if_worker`](super::serve_if_worker). A
+    /// In copies of this executable, whose `main` must call [`serve_if_worker`](crate::serve_if_worker). A
     /// seed that kills its worker twice fails, and the sweep goes on.
     Processes,
 }

@@ -430,12 +430,5 @@ fn failed(run: &SeedResult) -> Failed {
     Failed { seed: run.seed, what, check, text, branch: run.branch.clone() }
 }
 
-/// The exit code that a verdict and a class stand for.
-pub fn code(verdict: &str, class: &str) -> i32 {
-    let class = Class::ALL.iter().find(|known| known.word() == class);
-    let verdict = Verdict::ALL.iter().find(|known| known.word() == verdict);
-    verdict.unwrap_or(&Verdict::Unknown).exit_code(class.copied())
-}
-
 #[cfg(test)]
 mod tests;

@@ -9,10 +9,10 @@ use host::unit::Size;
 use super::spec::{LoadedSpec, RunSpec};
 use crate::error::Error;
 use crate::session::Session;
-use crate::worker::{WORKER_NAME, child};
+use crate::worker::child;
 
 /// The first argument of a sweep's worker. A study's workers have another.
-const COMMAND: &str = "worker";
+pub const COMMAND: &str = "worker";
 
 /// A seed to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,25 +44,10 @@ pub fn arguments(spec: &RunSpec, memory: Size) -> Vec<String> {
     fixed.into_iter().chain(spec.arguments()).collect()
 }
 
-/// Runs seeds if this process was started as a sweep's worker, and returns `None` at once if it was not.
-///
-/// A program that sweeps with [`Isolation::Processes`](super::Isolation::Processes) starts itself again as
-/// its workers, so its `main` has to call this first, and to exit if it returns `Some`.
-pub fn serve_if_worker(session: &Session) -> Option<Result<(), Error>> {
-    let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
-    let [name, command, scenario, memory, rest @ ..] = args.as_slice() else { return None };
-    if name != WORKER_NAME || command != COMMAND {
-        return None;
-    }
-    let parsed = memory.parse().ok().zip(RunSpec::from_arguments(scenario, rest));
-    let Some((memory, spec)) = parsed else {
-        return Some(Err(Error::usage(format!("worker: unexpected arguments {args:?}"))));
-    };
-    Some(serve(session, spec, Size(memory)))
-}
-
-fn serve(session: &Session, spec: RunSpec, memory: Size) -> Result<(), Error> {
-    child::limit(memory)?;
+/// Answers requests until stdin ends.
+pub fn serve(session: &Session, scenario: &str, arguments: &[String]) -> Result<(), Error> {
+    let spec =
+        RunSpec::from_arguments(scenario, arguments).ok_or_else(|| child::unexpected(arguments))?;
     let loaded = LoadedSpec::new(session, spec)?;
     child::answer(&child::Ready::new(&loaded.contents()));
     for Request { seed, again } in child::requests(Request::parse)? {

@@ -33,6 +33,11 @@ impl Ready<'_> {
     }
 }
 
+/// The error for arguments that no sweep or study passes.
+pub fn unexpected(arguments: &[String]) -> Error {
+    Error::usage(format!("worker: unexpected arguments {arguments:?}"))
+}
+
 /// Sends an answer, which must have a field `seed`. Exits if the parent is gone.
 pub fn answer(value: &impl Serialize) {
     // A node may have printed half a line.

@@ -1,51 +1,45 @@
-//! What the command line makes of a study's file: another scenario, another machine, other values for its
-//! parameters, any key as one more parameter, more columns. A scenario with `--vary` is a study without a
-//! file. Workers are asked the same question, and so come to the same cells.
+//! A study and the changes to its file: another scenario, other values for its parameters, any key as a
+//! further parameter, more columns. A scenario with varied keys is a study without a file. Workers receive
+//! the same spec, and so arrive at the same cells.
 //!
-//! Left out: constraints and recommendations, which need a file.
+//! Not supported: constraints and recommendations without a file.
 
 use std::collections::BTreeSet;
 
-use kernel::doc::Doc;
-use kernel::scenario::Scenario;
-use kernel::study::Study;
-use kernel::study::column::Column;
-use kernel::study::design::{CELLS_MAX, Design, Param};
+use super::column::Column;
+use super::definition::Study;
+use super::design::{CELLS_MAX, Design, Param};
+use seed::doc::Doc;
 
-use crate::args::setting;
-use crate::machine::MachineArgs;
-use kernel::error::Error;
-use kernel::session::{Session, known};
-use report::terminal::err;
+use crate::changes::split_setting;
+use crate::error::Error;
+use crate::session::{Session, known};
 
-/// What is asked.
-#[derive(Clone, Debug, Default, clap::Args)]
-pub struct Question {
-    /// A study's name or path; with --vary also a scenario's. Before `--set`.
+/// A study, and the changes to its file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StudySpec {
+    /// A study's name or path; with `vary`, also a scenario's.
     pub study: String,
-    /// One value for a parameter of the study, or for any other key of its scenario; several may follow.
-    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting, num_args = 1..)]
+    /// A single value for a parameter of the study, or for any other key of its scenario.
     pub sets: Vec<(String, String)>,
-    /// Values for a parameter, or for any key, with commas between them; with `|` if they have commas.
-    #[arg(long, value_name = "NAME=A,B", value_parser = setting, num_args = 1..)]
+    /// Values for a parameter or any key, separated by commas, or by `|` if they contain commas.
     pub vary: Vec<(String, String)>,
-    /// One more column: a measure, `MEASURE/hour` or `MEASURE/second`; several may follow.
-    #[arg(long = "measure", value_name = "MEASURE", num_args = 1.., value_delimiter = ',')]
+    /// Further columns: `METRIC`, `METRIC/hour` or `METRIC/second`.
     pub measures: Vec<String>,
-    /// Ask this scenario in place of the study's own.
-    #[arg(long, value_name = "NAME|PATH")]
+    /// A scenario that replaces the study's own.
     pub scenario: Option<String>,
 }
 
-impl Question {
-    /// A study as its file has it.
-    pub fn of(study: &str) -> Question {
-        Question { study: study.to_string(), ..Question::default() }
+impl StudySpec {
+    /// The study as its file has it.
+    pub fn new(study: &str) -> StudySpec {
+        StudySpec { study: study.to_string(), ..StudySpec::default() }
     }
 
-    /// As a worker receives it.
-    pub fn arguments(&self) -> Vec<String> {
-        let mut all = vec![self.study.clone()];
+    /// Everything but the study, as a worker's arguments.
+    pub(super) fn arguments(&self) -> Vec<String> {
+        let mut all = Vec::new();
         all.extend(self.sets.iter().map(|(name, value)| format!("--set={name}={value}")));
         all.extend(self.vary.iter().map(|(name, values)| format!("--vary={name}={values}")));
         all.extend(self.measures.iter().map(|measure| format!("--measure={measure}")));
@@ -53,35 +47,31 @@ impl Question {
         all
     }
 
-    /// The same on another machine, which becomes keys that are set.
-    pub fn on(&self, session: &Session, machine: &MachineArgs) -> Result<Question, Error> {
-        if !machine.is_given() {
-            return Ok(self.clone());
+    /// The inverse of [`StudySpec::arguments`].
+    pub(super) fn from_arguments(study: &str, arguments: &[String]) -> Option<StudySpec> {
+        let mut spec = StudySpec::new(study);
+        for argument in arguments {
+            match argument.split_once('=')? {
+                ("--set", setting) => spec.sets.push(split_setting(setting)?),
+                ("--vary", setting) => spec.vary.push(split_setting(setting)?),
+                ("--measure", measure) => spec.measures.push(measure.to_string()),
+                ("--scenario", scenario) => spec.scenario = Some(scenario.to_string()),
+                _ => return None,
+            }
         }
-        let name = self.study(session)?.scenario;
-        let mut sets: Vec<_> =
-            machine.profile.iter().map(|p| ("profile".to_string(), p.clone())).collect();
-        let own = session.scenario(&name, &[])?;
-        let other = session.scenario(&name, &sets)?;
-        let free: Vec<&str> = priced(&own).difference(&priced(&other)).copied().collect();
-        if !free.is_empty() {
-            let profile = machine.name();
-            let free = free.join(", ");
-            err(&format!("warning: {profile} has no price for {free}: that work takes no time\n"));
-        }
-        let given = machine.given(&other.profile.hardware)?.into_iter();
-        sets.extend(given.map(|(constant, value, _)| (format!("profile.{constant}"), value)));
-        Ok(Question { sets: [sets, self.sets.clone()].concat(), ..self.clone() })
+        Some(spec)
     }
 
-    /// The study, but for what `--set` does to it.
-    pub fn study(&self, session: &Session) -> Result<Study, Error> {
-        let mut study = match self.names_a_scenario(session) {
-            true => self.without_a_file(session)?,
-            false => session.library.study(&self.study)?,
+    /// Loads the study with every change except `sets`.
+    pub fn load(&self, session: &Session) -> Result<Study, Error> {
+        let mut study = if self.names_a_scenario(session) {
+            self.without_a_file(session)?
+        } else {
+            session.library.study(&self.study)?
         };
         if let Some(scenario) = &self.scenario {
-            (study.scenario, study.place) = (scenario.clone(), "--scenario".to_string());
+            study.scenario = scenario.clone();
+            study.place = "--scenario".to_string();
         }
         for (at, (name, values)) in self.vary.iter().enumerate() {
             if self.vary[..at].iter().chain(&self.sets).any(|(other, _)| other == name) {
@@ -156,11 +146,6 @@ impl Question {
     }
 }
 
-/// The kinds of work that take time on a scenario's machine.
-fn priced(scenario: &Scenario) -> BTreeSet<&str> {
-    scenario.profile.constants.iter().filter_map(|constant| constant.price_of()).collect()
-}
-
 /// Every cell with each of these values for a parameter, which is a new one if no parameter has that name or
 /// sets that key.
 fn vary(study: &mut Study, name: &str, values: &str) -> Result<(), String> {
@@ -193,5 +178,23 @@ fn vary(study: &mut Study, name: &str, values: &str) -> Result<(), String> {
     match study.design.count(&study.params) {
         count if count > CELLS_MAX => Err(format!("{count} cells; there may be {CELLS_MAX}")),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arguments_are_read_back() {
+        let spec = StudySpec {
+            study: "a/b.toml".to_string(),
+            sets: vec![("profile.disk_sync".into(), "p0 1ms, p100 2ms".into())],
+            vary: vec![("heartbeat".into(), "a=1|b,c".into())],
+            measures: vec!["elections/hour".into(), "write_p99".into()],
+            scenario: Some("x=y.toml".into()),
+        };
+        assert_eq!(StudySpec::from_arguments("a/b.toml", &spec.arguments()), Some(spec));
+        assert_eq!(StudySpec::from_arguments("s", &["--unknown=1".to_string()]), None);
     }
 }

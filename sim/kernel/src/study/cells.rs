@@ -4,26 +4,27 @@
 //! value that is not allowed is known at once, with the cell that has it.
 //!
 //! A cell is known by the hash of its inputs: the scenario's values in force and the measures' words. Which
-//! program runs it is the folder's matter (`kept_runs`).
+//! program runs it is recorded by `directory`.
 
 use std::sync::Arc;
 
+use super::definition::Study;
+use super::design::Param;
+use crate::library::whole_key;
 use host::settings::nearest;
-use kernel::library::whole_key;
-use kernel::outcome::exit;
-use kernel::run::Options;
-use kernel::scenario::Scenario;
-use kernel::study::Study;
-use kernel::study::design::Param;
+use seed::outcome::exit;
+use seed::run::Options;
+use seed::scenario::Scenario;
 
-use super::question::Question;
-use kernel::error::Error;
-use kernel::hash::inputs_hash;
-use kernel::hash::short_hash;
-use kernel::session::Session;
+use super::spec::StudySpec;
+use crate::error::Error;
+use crate::hash::inputs_hash;
+use crate::hash::short_hash;
+use crate::session::Session;
 
 /// A study and its cells.
-pub struct Asked {
+#[derive(Clone, Debug)]
+pub struct LoadedStudy {
     /// The study.
     pub study: Study,
     /// Values of the parameters, cell by cell.
@@ -34,11 +35,11 @@ pub struct Asked {
     sets: Vec<(String, String)>,
 }
 
-impl Asked {
+impl LoadedStudy {
     /// A study by name or path, with what was set.
-    pub fn new(session: &Session, question: &Question) -> Result<Asked, Error> {
-        let study = question.study(session)?;
-        let sets = &question.sets;
+    pub fn new(session: &Session, spec: &StudySpec) -> Result<LoadedStudy, Error> {
+        let study = spec.load(session)?;
+        let sets = &spec.sets;
         let mut fixed = Vec::new();
         let mut others = Vec::new();
         for (key, value) in sets {
@@ -58,7 +59,7 @@ impl Asked {
             clash(&study, &scenario, &others)?;
         }
         let cells = study.cells(&fixed);
-        Ok(Asked { study, cells, typed: sets.to_vec(), sets: others })
+        Ok(LoadedStudy { study, cells, typed: sets.to_vec(), sets: others })
     }
 
     /// What a cell sets in the scenario; what was typed counts more than what the study's file sets.
@@ -74,7 +75,7 @@ impl Asked {
             if let Some(text) = self.param_meant(&failure.text) {
                 return Error::new(failure.code, text);
             }
-            let told = self.told(values).join(" ");
+            let labels = self.labels(values).join(" ");
             match self.written(&failure.text) {
                 Some((place, text)) if place.starts_with("--") => {
                     Error::usage(format!("{place}: {text}"))
@@ -83,10 +84,10 @@ impl Asked {
                     Error::data(format!("{place}: {text}"))
                 }
                 Some((place, text)) => {
-                    Error::new(failure.code, format!("{place}: cell {told}: {text}"))
+                    Error::new(failure.code, format!("{place}: cell {labels}: {text}"))
                 }
                 None => {
-                    let text = format!("{}: cell {told}: {}", self.study.name, failure.text);
+                    let text = format!("{}: cell {labels}: {}", self.study.name, failure.text);
                     Error::new(failure.code, text)
                 }
             }
@@ -132,21 +133,21 @@ impl Asked {
         ))
     }
 
-    /// A cell's values with their names.
-    pub fn told(&self, values: &[String]) -> Vec<String> {
+    /// A cell's values as `NAME=VALUE`.
+    pub fn labels(&self, values: &[String]) -> Vec<String> {
         let params = self.study.params.iter().zip(values);
         params.map(|(p, value)| format!("{}={value}", p.name)).collect()
     }
 
     /// The hash of a cell's inputs.
-    pub fn key(&self, scenario: &Scenario) -> String {
+    pub(super) fn key(&self, scenario: &Scenario) -> String {
         let words: Vec<&str> = self.study.columns.iter().map(|c| c.word.as_str()).collect();
         let contents = inputs_hash(scenario, &Options::seed(0));
         short_hash(format!("{} {contents} {words:?}", scenario.name).as_bytes())
     }
 
     /// The hashes of all cells' inputs, in the order of the design.
-    pub fn keys(&self, session: &Session) -> Result<Vec<String>, Error> {
+    pub(super) fn keys(&self, session: &Session) -> Result<Vec<String>, Error> {
         let key = |cell| Ok(self.key(&*self.scenario(session, cell)?));
         (0..self.cells.len()).map(key).collect()
     }

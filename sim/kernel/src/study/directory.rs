@@ -11,102 +11,28 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use kernel::check::Unit;
-use kernel::outcome::{Outcome, exit};
-use kernel::study::column::Datum;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
-use kernel::error::Error;
-use kernel::hash::build_hash;
-use kernel::result_store::{Foreign, ResultFile, check_format, lock, read, seal, whole_lines};
-use kernel::sweep::tally;
+use super::row::Row;
+use crate::error::Error;
+use crate::hash::build_hash;
+use crate::json;
+use crate::result_store::{
+    Foreign, ResultFile, check_format, lock, parse_envelope, read, seal, whole_lines,
+};
 
 /// The format that is written, and the latest that is read.
 const SCHEMA: u64 = 1;
 
-/// What a run of a cell came to.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Row {
-    /// Hash of the cell's inputs.
-    pub cell: String,
-    /// The seed.
-    pub seed: u64,
-    /// The verdict.
-    pub verdict: String,
-    /// The kind of failure, or empty.
-    pub class: String,
-    /// Virtual time under load, in nanoseconds.
-    pub load_ns: u64,
-    /// What was measured, column by column.
-    pub data: Vec<Option<Datum>>,
-}
-
-impl Row {
-    /// What a run measured of these measures.
-    pub fn of<'a>(cell: &str, outcome: &Outcome, measures: impl Iterator<Item = &'a str>) -> Row {
-        let datum = |word: &str| outcome.measure(word).map(|m| (m.value, m.unit));
-        Row {
-            cell: cell.to_string(),
-            seed: outcome.seed,
-            verdict: outcome.verdict.word().to_string(),
-            class: outcome.class.map_or("", |c| c.word()).to_string(),
-            load_ns: outcome.load_ns,
-            data: measures.map(datum).collect(),
-        }
-    }
-
-    /// A run that its process died of.
-    pub fn lost(cell: &str, seed: u64, class: &str) -> Row {
-        let verdict = "fail".to_string();
-        let class = class.to_string();
-        Row { cell: cell.to_string(), seed, verdict, class, load_ns: 0, data: Vec::new() }
-    }
-
-    /// As JSON.
-    pub fn json(&self) -> Value {
-        let values: Vec<Option<u64>> = self.data.iter().map(|d| d.map(|d| d.0)).collect();
-        let units: Vec<Option<&str>> = self.data.iter().map(|d| d.map(|d| d.1.word())).collect();
-        json!({
-            "cell": self.cell, "seed": self.seed, "verdict": self.verdict, "class": self.class,
-            "load_ns": self.load_ns, "values": values, "units": units,
-        })
-    }
-
-    /// Reads what `json` gives.
-    pub fn parse(text: &str) -> Option<Row> {
-        let v: Value = serde_json::from_str(text).ok()?;
-        let word = |key: &str| Some(v[key].as_str()?.to_string());
-        let unit = |word: &Value| {
-            let word = word.as_str()?;
-            Unit::ALL.into_iter().find(|u| u.word() == word)
-        };
-        let pairs = v["values"].as_array()?.iter().zip(v["units"].as_array()?);
-        Some(Row {
-            cell: word("cell")?,
-            seed: v["seed"].as_u64()?,
-            verdict: word("verdict")?,
-            class: word("class")?,
-            load_ns: v["load_ns"].as_u64()?,
-            data: pairs.map(|(value, word)| Some((value.as_u64()?, unit(word)?))).collect(),
-        })
-    }
-
-    /// The exit code of this run alone.
-    pub fn code(&self) -> i32 {
-        tally::code(&self.verdict, &self.class)
-    }
-
-    /// What kind of failure it is, or the verdict where there is none; `None` of a clean pass.
-    pub fn failure(&self) -> Option<&str> {
-        let kind = if self.class.is_empty() { &self.verdict } else { &self.class };
-        (self.code() != exit::OK).then_some(kind)
-    }
-
-    /// Whether the run came to its end, so that its numbers are those of the whole load. What is not shown,
-    /// not recovered in time or vacuous is a finding of a study and no failure.
-    pub fn whole(&self) -> bool {
-        [exit::OK, exit::LIVENESS, exit::NOT_SHOWN, exit::VACUOUS].contains(&self.code())
-    }
+/// The contents of `envelope.json`.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Envelope {
+    schema: u64,
+    /// The version of Wavetank.
+    tool: String,
+    /// A hash of the executable.
+    program: String,
 }
 
 /// A folder that was opened.
@@ -134,13 +60,11 @@ impl Store {
         std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
         let lock = lock(dir)?;
         let program = build_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
-        let envelope = json!({
-            "schema": SCHEMA, "tool": env!("CARGO_PKG_VERSION"), "program": program,
-        });
+        let envelope =
+            Envelope { schema: SCHEMA, tool: env!("CARGO_PKG_VERSION").to_string(), program };
         let stored = read(&dir.join("envelope.json"))?;
-        let known =
-            stored.as_ref().map(|bytes| serde_json::from_slice::<Value>(bytes).unwrap_or_default());
-        let same = known.as_ref().is_none_or(|known| *known == envelope);
+        let same =
+            stored.as_ref().is_none_or(|bytes| parse_envelope::<Envelope>(bytes) == envelope);
         let bytes = read(&dir.join("results.jsonl"))?.unwrap_or_default();
         if !same && foreign != Foreign::Replace && !bytes.is_empty() {
             check_format(dir, &stored.unwrap_or_default(), SCHEMA)?;
@@ -169,7 +93,7 @@ impl Store {
 
     /// Adds a run.
     pub fn append(&mut self, row: Row) -> Result<(), Error> {
-        self.ledger.append(&row.json().to_string())?;
+        self.ledger.append(&json::to_string(&row))?;
         self.rows.insert((row.cell.clone(), row.seed), row);
         Ok(())
     }
@@ -187,22 +111,28 @@ fn parse(bytes: &[u8]) -> (Rows, usize) {
 }
 
 fn rendered(rows: &Rows) -> String {
-    rows.values().map(|row| seal(&row.json().to_string())).collect()
+    rows.values().map(|row| seal(&json::to_string(row))).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use seed::check::Unit;
+    use seed::outcome::{Class, Verdict, exit};
+    use serde_json::json;
 
     use super::*;
 
     fn row(seed: u64, values: &[Option<(u64, usize)>]) -> Row {
         let data = values.iter().map(|v| v.map(|(n, unit)| (n, Unit::ALL[unit])));
-        let words = |text: &str| text.to_string();
-        let cell = words("c0ffee");
-        let verdict = words("fail");
-        let class = words("liveness");
-        Row { cell, seed, verdict, class, load_ns: seed * 7, data: data.collect() }
+        Row {
+            cell: "c0ffee".to_string(),
+            seed,
+            verdict: Verdict::Fail,
+            class: Some(Class::Liveness),
+            load_ns: seed * 7,
+            data: data.collect(),
+        }
     }
 
     #[test]
@@ -248,7 +178,7 @@ mod tests {
             values in prop::collection::vec(prop::option::of((any::<u64>(), 0usize..5)), 0..5),
         ) {
             let row = row(seed, &values);
-            prop_assert_eq!(Row::parse(&row.json().to_string()), Some(row));
+            prop_assert_eq!(Row::parse(&json::to_string(&row)), Some(row));
         }
 
         #[test]

@@ -7,14 +7,11 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::mpsc::Sender;
 
-use serde_json::Value;
-
-use super::gauge::Request;
-use super::kept_runs::Row;
-use kernel::error::Error;
-use kernel::parallel::locked;
-use kernel::worker::Process;
-use kernel::worker::{Heard, News, Tasks};
+use super::row::Row;
+use super::worker::{NotRun, Request};
+use crate::error::Error;
+use crate::parallel::locked;
+use crate::worker::{Heard, News, Process, Tasks};
 
 /// Seeds of a cell that are to be run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +61,7 @@ impl Tasks for Queue {
                 .ok_or_else(|| unusable(&text, &name))?,
             Err((class, why)) => {
                 let _ = news.send(News::Note(format!("{name}: {why}\n")));
-                Row::lost(&task.key, seed, class.word())
+                Row::lost(&task.key, seed, class)
             }
         };
         let _ = news.send(News::Result(row));
@@ -74,9 +71,8 @@ impl Tasks for Queue {
 
 /// An answer that is no result of the cell: the input is wrong, or another than the study has read.
 fn unusable(text: &str, name: &str) -> Error {
-    let answer: Value = serde_json::from_str(text).unwrap_or_default();
-    match answer["unrun"].as_str() {
-        Some(why) => Error::unrun(name, why.to_string()),
-        None => Error::data("the study or its scenario was changed while it ran"),
+    match serde_json::from_str(text) {
+        Ok(NotRun { unrun, .. }) => Error::unrun(name, unrun),
+        Err(_) => Error::data("the study or its scenario was changed while it ran"),
     }
 }

@@ -1,0 +1,27 @@
+//! The entry point of worker processes.
+
+use host::unit::Size;
+
+use crate::error::Error;
+use crate::session::Session;
+use crate::worker::{WORKER_NAME, child};
+use crate::{study, sweep};
+
+/// Runs seeds if this process was started as a worker, and returns `None` at once if it was not.
+///
+/// A program that runs a study, or a sweep with [`Isolation::Processes`](sweep::Isolation::Processes), starts
+/// itself again as its workers, so its `main` has to call this first, and to exit if it returns `Some`.
+pub fn serve_if_worker(session: &Session) -> Option<Result<(), Error>> {
+    let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
+    let [name, command, subject, memory, rest @ ..] = args.as_slice() else { return None };
+    if name != WORKER_NAME {
+        return None;
+    }
+    let serve = match command.as_str() {
+        sweep::worker::COMMAND => sweep::worker::serve,
+        study::worker::COMMAND => study::worker::serve,
+        _ => return None,
+    };
+    let memory = memory.parse().map(Size).map_err(|_| child::unexpected(&args));
+    Some(memory.and_then(child::limit).and_then(|()| serve(session, subject, rest)))
+}

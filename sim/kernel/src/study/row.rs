@@ -1,0 +1,122 @@
+//! The result of one run of a cell: a worker's answer, and a line of the study's `results.jsonl`. Values stay
+//! in whole nanoseconds and bytes; the study divides and sums them once all runs have finished.
+
+use seed::check::Unit;
+use seed::outcome::{Class, Outcome, Verdict, exit};
+use serde::{Deserialize, Serialize};
+
+use super::column::{Column, Datum};
+
+/// The result of one run of a cell.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(into = "StoredRow")]
+pub struct Row {
+    /// The hash of the cell's inputs.
+    pub cell: String,
+    pub seed: u64,
+    pub verdict: Verdict,
+    pub class: Option<Class>,
+    /// Virtual time under load, in nanoseconds.
+    pub load_ns: u64,
+    /// The measurements, by column.
+    pub data: Vec<Option<Datum>>,
+}
+
+/// A [`Row`] in the format of the file.
+#[derive(Serialize, Deserialize)]
+struct StoredRow {
+    cell: String,
+    seed: u64,
+    verdict: Verdict,
+    /// Empty if there is none.
+    class: String,
+    load_ns: u64,
+    values: Vec<Option<u64>>,
+    units: Vec<Option<String>>,
+}
+
+impl From<Row> for StoredRow {
+    fn from(row: Row) -> StoredRow {
+        let data = || row.data.iter().copied();
+        StoredRow {
+            seed: row.seed,
+            verdict: row.verdict,
+            class: row.class.map_or("", Class::word).to_string(),
+            load_ns: row.load_ns,
+            values: data().map(|datum| Some(datum?.0)).collect(),
+            units: data().map(|datum| Some(datum?.1.word().to_string())).collect(),
+            cell: row.cell,
+        }
+    }
+}
+
+impl Row {
+    /// The measurements of a run for these columns.
+    pub fn of(cell: &str, outcome: &Outcome, columns: &[Column]) -> Row {
+        let datum = |column: &Column| outcome.measure(&column.word).map(|m| (m.value, m.unit));
+        Row {
+            cell: cell.to_string(),
+            seed: outcome.seed,
+            verdict: outcome.verdict,
+            class: outcome.class,
+            load_ns: outcome.load_ns,
+            data: columns.iter().map(datum).collect(),
+        }
+    }
+
+    /// A run that killed its worker.
+    pub fn lost(cell: &str, seed: u64, class: Class) -> Row {
+        Row {
+            cell: cell.to_string(),
+            seed,
+            verdict: Verdict::Fail,
+            class: Some(class),
+            load_ns: 0,
+            data: Vec::new(),
+        }
+    }
+
+    /// Parses a stored line or a worker's answer.
+    pub fn parse(text: &str) -> Option<Row> {
+        let StoredRow { cell, seed, verdict, class, load_ns, values, units } =
+            serde_json::from_str(text).ok()?;
+        let class = Class::ALL.iter().copied().find(|known| known.word() == class);
+        let datum = |(value, unit): (Option<u64>, Option<String>)| {
+            let unit = unit?;
+            Some((value?, Unit::ALL.into_iter().find(|known| known.word() == unit)?))
+        };
+        let data = values.into_iter().zip(units).map(datum).collect();
+        Some(Row { cell, seed, verdict, class, load_ns, data })
+    }
+
+    /// The exit code of this run alone.
+    pub fn exit_code(&self) -> i32 {
+        self.verdict.exit_code(self.class)
+    }
+
+    /// The class of the failure, or the verdict if it has none; `None` for a clean pass.
+    pub fn failure(&self) -> Option<&'static str> {
+        let kind = self.class.map_or(self.verdict.word(), Class::word);
+        (self.exit_code() != exit::OK).then_some(kind)
+    }
+
+    /// Whether the run reached its end, so that its measurements cover the whole load.
+    pub fn is_complete(&self) -> bool {
+        [exit::OK, exit::LIVENESS, exit::NOT_SHOWN, exit::VACUOUS].contains(&self.exit_code())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::json;
+
+    #[test]
+    fn the_stored_format_is_stable() {
+        let line = r#"{"cell":"c0","class":"","load_ns":7,"seed":1,"units":["ms",null],"values":[9,null],"verdict":"pass"}"#;
+        let row = Row::parse(line).unwrap();
+        assert_eq!((row.verdict, row.class), (Verdict::Pass, None));
+        assert_eq!(row.data, [Some((9, Unit::Time)), None]);
+        assert_eq!(json::to_string(&row), line);
+    }
+}

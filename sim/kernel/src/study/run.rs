@@ -1,0 +1,220 @@
+//! A study from start to end: load its cells, open the directory, run the missing seeds.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use super::cells::LoadedStudy;
+use super::config::StudyConfig;
+use super::directory::{Opened, Store};
+use super::outcome::StudyResult;
+use super::tasks::{Queue, Task};
+use super::worker;
+use crate::error::Error;
+use crate::parallel::Stop;
+use crate::result_store::Foreign;
+use crate::session::Session;
+use crate::text::grouped;
+use crate::worker::{Fleet, Launch, News};
+
+/// The most seeds in a task.
+const CHUNK_MAX: u64 = 50;
+/// The least tasks for each worker, so that all workers finish at about the same time.
+const TASKS_EACH: u64 = 8;
+
+/// The progress of a study. Runs that were stored before it started are not counted.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct RunCounts {
+    /// The runs to do.
+    pub total: u64,
+    /// Those that have finished.
+    pub finished: u64,
+    /// Those that were cut short.
+    pub failed: u64,
+}
+
+/// A study whose cells have been checked, and which has not touched any file yet.
+///
+/// Its workers are copies of this executable, whose `main` must call
+/// [`serve_if_worker`](crate::serve_if_worker).
+pub struct StudyRunner<'a> {
+    session: &'a Session,
+    config: StudyConfig,
+    loaded: LoadedStudy,
+    /// The hash of each cell's inputs.
+    keys: Vec<String>,
+    seeds: Range<u64>,
+    dir: PathBuf,
+}
+
+impl<'a> StudyRunner<'a> {
+    /// Loads the study and the scenario of every cell.
+    pub fn new(session: &'a Session, config: StudyConfig) -> Result<StudyRunner<'a>, Error> {
+        let loaded = LoadedStudy::new(session, &config.spec)?;
+        let keys = loaded.keys(session)?;
+        let seeds = config.seeds.clone().unwrap_or(loaded.study.seeds.clone());
+        let default = || session.state("studies").join(&loaded.study.name);
+        let dir = config.directory.clone().unwrap_or_else(default);
+        Ok(StudyRunner { session, config, loaded, keys, seeds, dir })
+    }
+
+    /// The study's name.
+    pub fn name(&self) -> &str {
+        &self.loaded.study.name
+    }
+
+    /// The number of seeds in each cell.
+    pub fn seed_count(&self) -> u64 {
+        self.seeds.end - self.seeds.start
+    }
+
+    /// Where the runs are stored.
+    pub fn directory(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Runs the missing seeds. Returns `None` if `stop` ended the study; the finished runs are stored anyway.
+    /// `progress` is called before the first run and after each.
+    pub fn run(
+        &self,
+        stop: Stop<'_>,
+        progress: &mut dyn FnMut(RunCounts),
+    ) -> Result<Option<StudyResult>, Error> {
+        let mut store = self.open()?;
+        let tasks = self.tasks(&store);
+        let seeds = self.seed_count();
+        let missing: u64 = tasks.iter().map(|t| t.seeds.end - t.seeds.start).sum();
+        let all = self.distinct_cells().len() as u64 * seeds;
+        if missing < all {
+            let there = grouped(all - missing);
+            let all = grouped(all);
+            let path = store.ledger.path.display();
+            self.inform(&format!("{path}: {there} of {all} runs are there already\n"));
+        }
+        let begun = Instant::now();
+        let ran = self.run_tasks(&mut store, tasks, missing, stop, progress);
+        store.tidy()?;
+        ran?;
+        if stop() {
+            return Ok(None);
+        }
+        let seconds = begun.elapsed().as_secs_f64().max(1e-3);
+        let cells = self.keys.len();
+        let rate = missing as f64 / seconds;
+        self.inform(&format!(
+            "{}: {cells} cells x {seeds} seeds; {} runs in {seconds:.1} s: {rate:.1} runs/s, {:.2} cells/s\n",
+            self.name(),
+            grouped(missing),
+            rate / seeds as f64
+        ));
+        let program = self.session.registry.program();
+        let result =
+            StudyResult::new(self.loaded.clone(), &self.keys, self.seeds.clone(), &store, program);
+        match result.table.mismatch(&self.loaded.study) {
+            Some(why) => Err(Error::data(format!("{}: {why}", self.name()))),
+            None => Ok(Some(result)),
+        }
+    }
+
+    fn open(&self) -> Result<Store, Error> {
+        let config = &self.config;
+        let replace = config.directory.is_none() || config.replace_foreign || config.fresh;
+        let foreign = if replace { Foreign::Replace } else { Foreign::Refuse };
+        let Opened { mut store, damaged, foreign } = Store::open(&self.dir, foreign)?;
+        let path = store.ledger.path.display();
+        if foreign > 0 {
+            let runs = grouped(foreign as u64);
+            self.inform(&format!("{path}: {runs} older runs of another build dropped\n"));
+        }
+        if damaged > 0 {
+            self.session.note(&format!(
+                "{path}: {damaged} damaged lines dropped; their seeds are run again\n"
+            ));
+        }
+        if config.fresh {
+            store.clear()?;
+        }
+        Ok(store)
+    }
+
+    fn inform(&self, text: &str) {
+        if !self.config.quiet {
+            self.session.note(text);
+        }
+    }
+
+    /// The first cell of each hash: cells may differ in nothing but their labels.
+    fn distinct_cells(&self) -> Vec<usize> {
+        let mut seen = BTreeSet::new();
+        (0..self.keys.len()).filter(|i| seen.insert(&self.keys[*i])).collect()
+    }
+
+    fn tasks(&self, store: &Store) -> VecDeque<Task> {
+        let seeds = self.seed_count();
+        let cells = self.distinct_cells();
+        let fair = seeds * cells.len() as u64 / (self.config.jobs.max(1) as u64 * TASKS_EACH);
+        let chunk = fair.clamp(1, CHUNK_MAX);
+        let mut tasks: VecDeque<Task> = VecDeque::new();
+        for cell in cells {
+            let key = &self.keys[cell];
+            for seed in self.seeds.clone().filter(|s| store.row(key, *s).is_none()) {
+                let fits = |t: &&mut Task| {
+                    t.cell == cell && t.seeds.end == seed && seed - t.seeds.start < chunk
+                };
+                match tasks.back_mut().filter(fits) {
+                    Some(task) => task.seeds.end = seed + 1,
+                    None => {
+                        let key = key.clone();
+                        let seeds = seed..seed + 1;
+                        tasks.push_back(Task { cell, key, seeds });
+                    }
+                }
+            }
+        }
+        tasks
+    }
+
+    /// Stores each finished run. The first error stops all workers.
+    fn run_tasks(
+        &self,
+        store: &mut Store,
+        tasks: VecDeque<Task>,
+        total: u64,
+        stop: Stop<'_>,
+        progress: &mut dyn FnMut(RunCounts),
+    ) -> Result<(), Error> {
+        let config = &self.config;
+        let arguments = worker::arguments(&config.spec, config.memory);
+        let launch =
+            Launch::new(self.session, arguments, self.name().to_string(), config.seed_timeout);
+        let has_error = AtomicBool::new(false);
+        let stop = &|| stop() || has_error.load(Ordering::SeqCst);
+        let mut counts = RunCounts { total, finished: 0, failed: 0 };
+        let mut first_error = None;
+        progress(counts);
+        Fleet { launch, jobs: config.jobs, stop }.run(&Queue(Mutex::new(tasks)), &mut |news| {
+            let error = match news {
+                News::Result(row) => {
+                    counts.finished += 1;
+                    counts.failed += u64::from(!row.is_complete());
+                    store.append(row).err()
+                }
+                News::Note(note) => {
+                    self.session.note(&note);
+                    None
+                }
+                News::Trouble(error) => Some(error),
+            };
+            if let Some(error) = error {
+                first_error.get_or_insert(error);
+                has_error.store(true, Ordering::SeqCst);
+            }
+            progress(counts);
+        });
+        first_error.map_or(Ok(()), Err)
+    }
+}

@@ -1,0 +1,98 @@
+//! The worker's side of a study. A request is a line with a cell's index and a half-open range of seeds. Each
+//! seed is answered on stdout as soon as it has finished, so the study knows which seed killed a worker
+//! without requesting seeds one by one. Every answer carries the hash of the cell's inputs, which the study
+//! compares with its own.
+//!
+//! Unlike in a sweep, no seed is run twice: `verify` and `sweep` check a scenario's determinism.
+
+use std::sync::Arc;
+
+use host::unit::Size;
+use seed::run::Options;
+use seed::scenario::Scenario;
+use serde::{Deserialize, Serialize};
+
+use super::cells::LoadedStudy;
+use super::row::Row;
+use super::spec::StudySpec;
+use crate::error::Error;
+use crate::session::Session;
+use crate::worker::child::{Ready, answer, requests, unexpected};
+
+/// The first argument of a study's worker.
+pub const COMMAND: &str = "gauge";
+
+/// The answer for a seed that could not be run.
+#[derive(Serialize, Deserialize)]
+pub struct NotRun {
+    seed: u64,
+    /// The reason.
+    pub unrun: String,
+}
+
+/// Seeds of a cell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// The cell's place in the design.
+    pub cell: usize,
+    /// The first seed.
+    pub from: u64,
+    /// The seed after the last.
+    pub to: u64,
+}
+
+impl Request {
+    /// As it is sent.
+    pub fn line(self) -> String {
+        format!("{} {} {}\n", self.cell, self.from, self.to)
+    }
+
+    fn parse(line: &str) -> Option<Request> {
+        let mut numbers = line.split(' ').map(|n| n.parse::<u64>().ok());
+        let mut next = || numbers.next().flatten();
+        let cell = next()? as usize;
+        let from = next()?;
+        let to = next()?;
+        Some(Request { cell, from, to })
+    }
+}
+
+/// The arguments of a worker that runs cells of `spec` and may hold `memory`.
+pub fn arguments(spec: &StudySpec, memory: Size) -> Vec<String> {
+    let fixed = [COMMAND.to_string(), spec.study.clone(), memory.0.to_string()];
+    fixed.into_iter().chain(spec.arguments()).collect()
+}
+
+/// Answers requests until stdin ends.
+pub fn serve(session: &Session, study: &str, arguments: &[String]) -> Result<(), Error> {
+    let spec = StudySpec::from_arguments(study, arguments).ok_or_else(|| unexpected(arguments))?;
+    let loaded = LoadedStudy::new(session, &spec)?;
+    answer(&Ready::new(&loaded.study.name));
+    let mut latest: Option<(usize, String, Arc<Scenario>)> = None;
+    for Request { cell, from, to } in requests(Request::parse)? {
+        if latest.as_ref().is_none_or(|(at, ..)| *at != cell) {
+            let scenario = loaded.scenario(session, cell)?;
+            latest = Some((cell, loaded.key(&scenario), scenario));
+        }
+        let Some((_, key, scenario)) = &latest else { continue };
+        for seed in from..to {
+            match seed::run::run(scenario, session.registry, &Options::seed(seed)) {
+                Ok(outcome) => answer(&Row::of(key, &outcome, &loaded.study.columns)),
+                Err(unrun) => answer(&NotRun { seed, unrun }),
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_survive_the_pipe() {
+        let request = Request { cell: 3, from: 5, to: u64::MAX };
+        assert_eq!(Request::parse(request.line().trim_end()), Some(request));
+        assert_eq!(Request::parse("3 5"), None);
+    }
+}

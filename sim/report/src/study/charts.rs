@@ -1,0 +1,95 @@
+//! A study's Pareto front and heat maps.
+
+use kernel::study::Map;
+use kernel::study::advice::Cell;
+use kernel::study::column::figure;
+use kernel::study::design::spoken;
+use kernel::study::statistics::INTERVAL_SEEDS;
+
+use super::conclusions::StudyReport;
+use crate::chart::heat::{Heat, Mark, Panel, Tile};
+use crate::chart::plane::{Plane, Spot};
+
+/// The file name of a heat map. `column` is `None` for a study's first map.
+pub fn map_file(name: &str, column: Option<&str>) -> String {
+    column.map_or_else(|| format!("{name}.svg"), |column| format!("{name}.{column}.svg"))
+}
+
+impl StudyReport<'_> {
+    /// The cells by the first two columns of the front.
+    pub(super) fn plane(&self) -> Option<Plane> {
+        let &[x, y, ..] = &self.study.minimise[..] else { return None };
+        self.plane_of([x, y])
+    }
+
+    pub(super) fn plane_of(&self, columns: [usize; 2]) -> Option<Plane> {
+        let scales = columns.map(|column| self.scale(column));
+        let spot = |(i, cell): (usize, &Cell)| {
+            let [x, y] = [0, 1].map(|axis| {
+                let s = cell.summaries[columns[axis]].as_ref()?;
+                Some([s.mean, s.ci[0], s.ci[1]].map(|n| n / scales[axis].1))
+            });
+            let name = self.result.loaded.labels(&cell.params).join(" ");
+            Some(Spot { x: x?, y: y?, marks: self.marks(i), name })
+        };
+        let spots: Vec<Spot> = self.table.cells.iter().enumerate().filter_map(spot).collect();
+        let name = |axis: usize| {
+            let column = &self.study.columns[columns[axis]];
+            format!("{} {}", column.name, scales[axis].0).trim_end().to_string()
+        };
+        (!spots.is_empty()).then(|| Plane { names: [0, 1].map(name), spots })
+    }
+
+    /// The heat maps, if the study has any, each with its column but for the first.
+    pub fn maps(&self) -> Vec<(Option<&str>, String)> {
+        let Some(map) = &self.study.map else { return Vec::new() };
+        let name =
+            |at: usize, column: usize| (at > 0).then_some(self.study.columns[column].name.as_str());
+        let one = |(at, column): (usize, &usize)| (name(at, *column), self.map(map, *column).svg());
+        map.columns.iter().enumerate().map(one).collect()
+    }
+
+    pub(super) fn map(&self, map: &Map, column: usize) -> Heat {
+        let (unit, scale) = self.scale(column);
+        let mut panels: Vec<Panel> = Vec::new();
+        for (i, cell) in self.table.cells.iter().enumerate() {
+            let rest = (0..self.study.params.len()).filter(|p| ![map.x, map.y].contains(p));
+            let title = rest.map(|p| {
+                let name = self.study.params[p].name.replace('_', " ");
+                format!("{name} {}", spoken(&cell.params[p]))
+            });
+            let title = title.collect::<Vec<_>>().join(", ");
+            let x = spoken(&cell.params[map.x]);
+            let y = spoken(&cell.params[map.y]);
+            let summary = cell.summaries[column].as_ref();
+            let best = self.advice.iter().any(|a| a.names(i));
+            let tile = Tile {
+                value: summary.map(|s| (s.mean / scale * 1_000.0).round() as i64),
+                text: summary.map_or("-".to_string(), |s| figure(s.mean / scale)),
+                note: summary.filter(|s| s.seeds >= INTERVAL_SEEDS).map_or(String::new(), |s| {
+                    format!("[{}, {}]", figure(s.ci[0] / scale), figure(s.ci[1] / scale))
+                }),
+                mark: match (best, self.broken[i].is_empty()) {
+                    (true, _) => Mark::Best,
+                    (_, false) => Mark::Broken,
+                    _ => Mark::None,
+                },
+            };
+            let place = panels.iter().position(|p| p.title == title).unwrap_or_else(|| {
+                panels.push(Panel::new(title));
+                panels.len() - 1
+            });
+            panels[place].put(x, y, tile);
+        }
+        let name = |param: usize| self.study.params[param].name.replace('_', " ");
+        let of = self.study.columns[column].spoken();
+        Heat {
+            title: format!("{}{}", self.study.title, self.typed("   ")),
+            what: format!("{of} {unit}").trim_end().to_string(),
+            x: name(map.x),
+            y: name(map.y),
+            log: map.log,
+            panels,
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! What follows from a study's table, and the pieces that several formats share.
+
+use host::text::quoted;
+use kernel::study::advice::{Advice, Cell, Table};
+use kernel::study::column::shown_in;
+use kernel::study::{FailedRuns, Study, StudyResult};
+
+/// A study's result and the conclusions from it, ready to be rendered.
+pub struct StudyReport<'a> {
+    pub(super) result: &'a StudyResult,
+    pub(super) study: &'a Study,
+    pub(super) table: &'a Table,
+    /// Whether each cell is on the Pareto front.
+    pub(super) front: Vec<bool>,
+    /// The constraints that each cell violates.
+    pub(super) broken: Vec<Vec<&'a str>>,
+    pub(super) advice: Vec<Advice>,
+}
+
+impl<'a> StudyReport<'a> {
+    /// Draws the conclusions.
+    pub fn new(result: &'a StudyResult) -> StudyReport<'a> {
+        let study = &result.loaded.study;
+        let table = &result.table;
+        let texts = |i| table.broken(study, i).iter().map(|c| c.text.as_str()).collect();
+        let broken = (0..table.cells.len()).map(texts).collect();
+        StudyReport {
+            result,
+            study,
+            table,
+            front: table.front(study),
+            broken,
+            advice: table.advice(study),
+        }
+    }
+
+    /// The command that reruns the first of these runs.
+    pub(super) fn again(&self, failed: &FailedRuns) -> String {
+        let program = self.result.program;
+        let seed = failed.seed;
+        let scenario = quoted(&self.study.scenario);
+        let sets = set(&self.result.loaded.sets_of(failed.cell));
+        format!("{program} run {scenario} --seed {seed} {sets}").trim_end().to_string()
+    }
+
+    /// What was set on the command line, as it was typed, after `before`; nothing if nothing was.
+    pub(super) fn typed(&self, before: &str) -> String {
+        let sets = set(&self.result.loaded.typed);
+        if sets.is_empty() { sets } else { format!("{before}{sets}") }
+    }
+
+    pub(super) fn marks(&self, cell: usize) -> String {
+        let best = self.advice.iter().any(|a| a.names(cell));
+        let marks = [(best, '>'), (self.front[cell], '*'), (!self.broken[cell].is_empty(), 'x')];
+        marks.iter().filter(|m| m.0).map(|m| m.1).collect()
+    }
+
+    /// The unit in which a column is shown, and what its numbers are divided by.
+    pub(super) fn scale(&self, column: usize) -> (String, f64) {
+        let greatest = self.table.cells.iter().filter_map(|c| c.mean(column)).fold(0.0, f64::max);
+        shown_in(&self.table.unit(self.study, column), greatest)
+    }
+}
+
+/// In how many seeds a cell was measured.
+pub(super) fn seeds_of(cell: &Cell) -> usize {
+    cell.summaries.iter().flatten().map(|s| s.seeds).max().unwrap_or(0)
+}
+
+/// Sets as they are typed.
+fn set(sets: &[(String, String)]) -> String {
+    let word =
+        |(key, value): &(String, String)| format!("--set {}", quoted(&format!("{key}={value}")));
+    sets.iter().map(word).collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,52 @@
+//! A study as CSV: one line for each cell and column, without figures where the column was not measured.
+//! Times are in ms, sizes in bytes.
+
+use kernel::study::statistics::Summary;
+
+use super::conclusions::StudyReport;
+
+impl StudyReport<'_> {
+    /// The report as CSV.
+    pub fn csv(&self) -> String {
+        let words = "seeds,measure,unit,mean,p10,p50,p90,p99,p999,max,ci_low,ci_high,\
+                     failed,broken,front,recommended";
+        let params = self.study.params.iter().map(|p| field(&p.name));
+        let mut text = params.chain([words.to_string()]).collect::<Vec<_>>().join(",") + "\n";
+        for (at, cell) in self.table.cells.iter().enumerate() {
+            let best = self.advice.iter().any(|a| a.names(at));
+            let judged = [
+                self.result.failed[at].to_string(),
+                field(&self.broken[at].join("; ")),
+                self.front[at].to_string(),
+                best.to_string(),
+            ];
+            for (i, column) in self.study.columns.iter().enumerate() {
+                let mut line: Vec<String> = cell.params.iter().map(|v| field(v)).collect();
+                let unit = self.table.unit(self.study, i);
+                let summary = cell.summaries[i].as_ref();
+                let seeds = summary.map_or(0, |s| s.seeds);
+                line.extend([seeds.to_string(), field(&column.name), unit]);
+                line.extend(figures(summary));
+                line.extend(judged.iter().cloned());
+                text.push_str(&(line.join(",") + "\n"));
+            }
+        }
+        text
+    }
+}
+
+/// The figures of a line of CSV, in the order of its head; empty where nothing was measured.
+fn figures(summary: Option<&Summary>) -> Vec<String> {
+    let Some(s) = summary else { return vec![String::new(); 9] };
+    let [low, high] = s.ci;
+    let numbers = [s.mean, s.p10, s.p50, s.p90, s.p99, s.p999, s.max, low, high];
+    numbers.iter().map(f64::to_string).collect()
+}
+
+/// A field of CSV, quoted where it must be.
+fn field(text: &str) -> String {
+    if text.contains([',', '"', '\n']) {
+        return format!("\"{}\"", text.replace('"', "\"\""));
+    }
+    text.to_string()
+}

@@ -1,0 +1,45 @@
+//! A study as an HTML page.
+
+use kernel::study::{FailedRuns, Map};
+
+use super::conclusions::StudyReport;
+use crate::glossary::head;
+use crate::html;
+use crate::layout::{Layout, Part};
+
+impl StudyReport<'_> {
+    /// As a page to look at. A study that says nothing of a front or a map is drawn by its first columns and
+    /// parameters.
+    pub fn layout(&self) -> Layout {
+        let seeds = &self.result.seeds;
+        let cells = self.table.cells.len();
+        let mut page = Layout::new(&self.study.name);
+        page.lead(&self.study.title);
+        page.lead(&format!(
+            "{cells} cells of {}, seeds {seeds:?}{}",
+            self.study.scenario,
+            self.typed(", ")
+        ));
+        let advice = self.advice.iter().map(|advice| Part::Text(advice.text.clone()));
+        page.section(const { head("recommended") }, advice);
+        let turns = self.study.turns.iter().map(|bound| self.table.turns(self.study, bound));
+        page.section(const { head("on what it turns") }, turns.map(Part::Text));
+        let first = || self.plane_of([0, (self.study.columns.len() > 1).then_some(1)?]);
+        page.section(const { head("front") }, self.plane().or_else(first).map(Part::Plane));
+        let usual = Map { x: 0, y: 1, columns: vec![0], log: false };
+        if let Some(map) =
+            self.study.map.as_ref().or((self.study.params.len() > 1).then_some(&usual))
+        {
+            let maps = map.columns.iter().map(|column| html::heat(&self.map(map, *column)));
+            page.section(const { head("map") }, maps.map(Part::Drawn));
+        }
+        let means = Part::Table(self.means(), 1 + self.study.params.len());
+        let legend = Part::Drawn(html::preformatted(self.legend().trim_start_matches('\n')));
+        page.section(const { head("cells") }, [means, legend]);
+        let failed = |f: &FailedRuns| {
+            [Part::Text(format!("{} {}", f.runs, f.kind)), Part::Typed(self.again(f))]
+        };
+        page.section(const { head("failed") }, self.result.failures.iter().flat_map(failed));
+        page
+    }
+}

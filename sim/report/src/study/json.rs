@@ -1,0 +1,110 @@
+//! A study as one JSON object. Times are in ms, sizes in bytes.
+
+use std::collections::BTreeMap;
+
+use kernel::study::advice::{Advice, Cell};
+use kernel::study::statistics::Summary;
+use serde::Serialize;
+
+use super::conclusions::{StudyReport, seeds_of};
+
+type Settings<'a> = BTreeMap<&'a str, &'a str>;
+
+#[derive(Serialize)]
+struct StudyJson<'a> {
+    study: &'a str,
+    scenario: &'a str,
+    seeds: String,
+    /// What was set on the command line.
+    sets: Settings<'a>,
+    /// The unit of each column.
+    units: BTreeMap<&'a str, String>,
+    cells: Vec<CellJson<'a>>,
+    /// The number of failed runs, by cell.
+    failed: &'a [u64],
+    /// The violated constraints, by cell.
+    broken: &'a [Vec<&'a str>],
+    /// Whether each cell is on the Pareto front.
+    front: &'a [bool],
+    recommended: Vec<AdviceJson<'a>>,
+    turns: Option<String>,
+}
+
+#[derive(Serialize)]
+struct CellJson<'a> {
+    params: Settings<'a>,
+    seeds: usize,
+    /// A column that no seed measured is absent.
+    measures: BTreeMap<&'a str, SummaryJson>,
+}
+
+#[derive(Serialize)]
+struct SummaryJson {
+    mean: f64,
+    p10: f64,
+    p50: f64,
+    p90: f64,
+    p99: f64,
+    p999: f64,
+    max: f64,
+    ci: [f64; 2],
+}
+
+#[derive(Serialize)]
+struct AdviceJson<'a> {
+    group: Settings<'a>,
+    cell: Option<usize>,
+    as_good: &'a [usize],
+    text: &'a str,
+}
+
+impl<'a> StudyReport<'a> {
+    /// The report as a line of JSON.
+    pub fn json(&self) -> String {
+        let StudyReport { result, study, table, .. } = *self;
+        let columns = study.columns.iter().enumerate();
+        kernel::json::line(&StudyJson {
+            study: &study.name,
+            scenario: &study.scenario,
+            seeds: format!("{:?}", result.seeds),
+            sets: settings(&result.loaded.typed),
+            units: columns.map(|(i, c)| (c.name.as_str(), table.unit(study, i))).collect(),
+            cells: table.cells.iter().map(|cell| self.cell_json(cell)).collect(),
+            failed: &result.failed,
+            broken: &self.broken,
+            front: &self.front,
+            recommended: self.advice.iter().map(advice).collect(),
+            turns: study.turns.as_ref().map(|bound| table.turns(study, bound)),
+        })
+    }
+
+    fn cell_json(&self, cell: &'a Cell) -> CellJson<'a> {
+        let params = self.study.params.iter().zip(&cell.params);
+        let columns = self.study.columns.iter().zip(&cell.summaries);
+        CellJson {
+            params: params.map(|(param, value)| (param.name.as_str(), value.as_str())).collect(),
+            seeds: seeds_of(cell),
+            measures: columns
+                .filter_map(|(c, s)| Some((c.name.as_str(), summary(s.as_ref()?))))
+                .collect(),
+        }
+    }
+}
+
+fn settings(pairs: &[(String, String)]) -> Settings<'_> {
+    pairs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
+}
+
+fn summary(summary: &Summary) -> SummaryJson {
+    let Summary { mean, p10, p50, p90, p99, p999, max, ci, .. } = *summary;
+    SummaryJson { mean, p10, p50, p90, p99, p999, max, ci }
+}
+
+fn advice(advice: &Advice) -> AdviceJson<'_> {
+    AdviceJson {
+        group: settings(&advice.group),
+        cell: advice.cell,
+        as_good: &advice.as_good,
+        text: &advice.text,
+    }
+}

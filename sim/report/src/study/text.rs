@@ -1,0 +1,159 @@
+//! A study for the terminal: means with their intervals, to three significant digits, and quantiles where the
+//! table stays readable.
+
+use kernel::study::FailedRuns;
+use kernel::study::column::figure;
+use kernel::study::statistics::{INTERVAL_SEEDS, RESAMPLES, Summary};
+
+use super::conclusions::{StudyReport, seeds_of};
+use crate::glossary::{self, head, heads};
+use crate::table::{row, table, wrapped};
+use crate::terminal::Paint;
+
+/// Quantiles are printed for people up to so many lines.
+const QUANTILES_MAX: usize = 48;
+/// The front is drawn from so many cells on.
+const PICTURED_MIN: usize = 8;
+
+impl StudyReport<'_> {
+    /// The report for the terminal.
+    pub fn text(&self, paint: Paint) -> String {
+        let seeds = &self.result.seeds;
+        let mut text = format!(
+            "{}   {} cells, seeds {}..{}{}\n\n",
+            paint.bold(&self.study.name),
+            self.table.cells.len(),
+            seeds.start,
+            seeds.end,
+            self.typed("   ")
+        );
+        let other = Some(&self.study.scenario).filter(|_| self.study.place == "--scenario");
+        let other = other.map_or(String::new(), |name| format!(", asked of {name}"));
+        text.push_str(&format!("  {}{other}\n\n", self.study.title));
+        text.push_str(&table(self.means(), 2, Some(1 + self.study.params.len())));
+        text.push_str(&self.failures());
+        text.push_str(&self.legend());
+        text.push_str(&self.picture());
+        if self.table.cells.len() * self.study.columns.len() <= QUANTILES_MAX {
+            text.push_str(&format!("\n  quantiles, nearest rank\n{}", self.quantiles()));
+        }
+        for advice in &self.advice {
+            let told = wrapped(&advice.text, 4, 100);
+            text.push_str(&format!("\n  {}\n{told}", paint.bold(const { head("recommended") })));
+        }
+        text.push_str(&self.turns(paint));
+        text
+    }
+
+    /// The front, where there are cells enough to see something.
+    fn picture(&self) -> String {
+        match self.plane().filter(|_| self.table.cells.len() >= PICTURED_MIN) {
+            Some(plane) => format!("\n{}", plane.text()),
+            None => String::new(),
+        }
+    }
+
+    /// The kinds of failed runs, each with how its first is run again.
+    fn failures(&self) -> String {
+        let line = |f: &FailedRuns| format!("  failed  {} {}: {}\n", f.runs, f.kind, self.again(f));
+        let lines: String = self.result.failures.iter().map(line).collect();
+        if lines.is_empty() { lines } else { format!("\n{lines}") }
+    }
+
+    /// On what a bound turns: one step after the other, and the sentence.
+    fn turns(&self, paint: Paint) -> String {
+        let Some(bound) = &self.study.turns else { return String::new() };
+        let (unit, scale) = self.scale(bound.column);
+        let name = format!("{} {unit}", self.study.columns[bound.column].name);
+        let mut text = String::new();
+        let steps = self.table.ladder(self.study, bound.column);
+        if !steps.is_empty() {
+            let [parameter, from, to, then] = const { heads(["parameter", "from", "to", "then"]) };
+            let mut rows = vec![row([parameter, from, to, name.trim_end(), then])];
+            rows.extend(steps.iter().map(|step| {
+                let [before, after] = step.means.map(|mean| figure(mean / scale));
+                let [from, to] = &step.values;
+                row([&self.study.params[step.param].name, from, to, &before, &after])
+            }));
+            let title = paint.bold(const { head("one after the other") });
+            text.push_str(&format!("\n  {title}\n{}", table(rows, 4, Some(3))));
+        }
+        let told = wrapped(&self.table.turns(self.study, bound), 4, 100);
+        text + &format!("\n  {}\n{told}", paint.bold(const { head("on what it turns") }))
+    }
+
+    pub(super) fn means(&self) -> Vec<Vec<String>> {
+        let columns = 0..self.study.columns.len();
+        let scales: Vec<(String, f64)> = columns.clone().map(|c| self.scale(c)).collect();
+        let mut head = vec![String::new()];
+        head.extend(self.study.params.iter().map(|p| p.name.clone()));
+        head.extend(
+            columns.clone().map(|c| format!("{} {}", self.study.columns[c].name, scales[c].0)),
+        );
+        head.push(const { glossary::head("runs_failed") }.to_string());
+        let mut rows = vec![head.iter().map(|h| h.trim_end().to_string()).collect::<Vec<_>>()];
+        for (i, cell) in self.table.cells.iter().enumerate() {
+            let mut row = vec![self.marks(i)];
+            row.extend(cell.params.iter().cloned());
+            row.extend(columns.clone().map(|c| interval(cell.summaries[c].as_ref(), scales[c].1)));
+            row.push(self.result.failed[i].to_string());
+            rows.push(row);
+        }
+        rows
+    }
+
+    pub(super) fn legend(&self) -> String {
+        let several = self.table.cells.iter().any(|c| seeds_of(c) >= INTERVAL_SEEDS);
+        let bootstrap = format!(
+            "Means, and in brackets 95 % intervals of the mean by {RESAMPLES} bootstrap \
+             resamples; differences between cells are paired by seed."
+        );
+        let told = if several {
+            bootstrap.as_str()
+        } else {
+            "Means of fewer than 3 seeds: too few for intervals."
+        };
+        let mut text = format!("\n{}", wrapped(told, 2, 100));
+        let mut say = |there: bool, line: String| {
+            if there {
+                text.push_str(&format!("  {line}\n"));
+            }
+        };
+        let columns: Vec<&str> =
+            self.study.minimise.iter().map(|c| self.study.columns[*c].name.as_str()).collect();
+        let bounds: Vec<&str> = self.study.constraints.iter().map(|c| c.text.as_str()).collect();
+        let several = self.advice.iter().any(|a| !a.as_good.is_empty());
+        let equals = if several { ", with all that these seeds cannot tell from it" } else { "" };
+        say(!self.advice.is_empty(), format!("> recommended{equals}"));
+        say(!columns.is_empty(), format!("* on the Pareto front of {}", columns.join(", ")));
+        say(!bounds.is_empty(), format!("x breaks a constraint: {}", bounds.join(", ")));
+        text
+    }
+
+    fn quantiles(&self) -> String {
+        let words = const { heads(["column", "seeds", "p10", "p50", "p90", "p99", "p999", "max"]) };
+        let params = self.study.params.iter().map(|p| p.name.as_str());
+        let head = params.chain(words).map(str::to_string);
+        let mut rows = vec![head.collect::<Vec<_>>()];
+        for c in 0..self.study.columns.len() {
+            let (unit, scale) = self.scale(c);
+            for cell in &self.table.cells {
+                let Some(s) = &cell.summaries[c] else { continue };
+                let mut row = cell.params.clone();
+                row.push(format!("{} {unit}", self.study.columns[c].name).trim_end().to_string());
+                row.push(s.seeds.to_string());
+                let numbers = [s.p10, s.p50, s.p90, s.p99, s.p999, s.max];
+                row.extend(numbers.iter().map(|n| figure(n / scale)));
+                rows.push(row);
+            }
+        }
+        table(rows, 4, Some(self.study.params.len() + 1))
+    }
+}
+
+/// A mean with its interval, in units of `scale`.
+pub fn interval(summary: Option<&Summary>, scale: f64) -> String {
+    let Some(s) = summary else { return "-".to_string() };
+    let [mean, low, high] = [s.mean, s.ci[0], s.ci[1]].map(|n| figure(n / scale));
+    if low == high || s.seeds < INTERVAL_SEEDS { mean } else { format!("{mean} [{low}, {high}]") }
+}
