@@ -19,7 +19,6 @@ use kernel::seeds::{Shard, shard};
 pub use kernel::seeds::{seed, seeds};
 use kernel::sweep::Tolerance;
 
-use crate::plants::Plants;
 use crate::shrink::Shrink;
 
 pub use changes::{ChangeArgs, CheckFlags};
@@ -68,7 +67,7 @@ pub enum Command {
     /// Put the shards of a sweep together and sum them up.
     Merge(Merge),
     /// Search for each planted defect, and count the seeds until it is caught.
-    Plants(Plants),
+    Plants(crate::plants::Args),
     /// Whether histories that were recorded elsewhere could have happened.
     Judge(crate::judge::Judge),
     /// Measure a disk, links to peers and timers, and write a profile of them.
@@ -83,7 +82,7 @@ pub enum Command {
     Reproduce(crate::reproduce::Args),
     /// Generate results/, or compare it with what would be generated.
     #[command(alias = "bless")]
-    UpdateResults(UpdateResults),
+    UpdateResults(crate::update_results::Args),
     /// Measure what pieces of node code cost on this machine.
     Calibrate(crate::calibrate::Args),
     #[command(flatten)]
@@ -123,7 +122,7 @@ pub enum TraceLevel {
 #[derive(Debug, Args)]
 pub struct Tour {
     /// The seed of all runs.
-    #[arg(long, value_parser = seed, default_value_t = crate::update_results::SEED)]
+    #[arg(long, value_parser = seed, default_value_t = reproduce::results::SEED)]
     pub seed: u64,
     /// For people or machines.
     #[arg(long, value_enum, default_value = "human")]
@@ -133,7 +132,7 @@ pub struct Tour {
 impl Default for Tour {
     /// The tour of those who ask for nothing.
     fn default() -> Tour {
-        Tour { seed: crate::update_results::SEED, format: Format::Human }
+        Tour { seed: reproduce::results::SEED, format: Format::Human }
     }
 }
 
@@ -309,16 +308,6 @@ impl From<ToleranceArgs> for Tolerance {
         tolerance.vacuous_max = args.vacuous_max;
         tolerance
     }
-}
-
-/// `update-results`.
-#[derive(Debug, Args)]
-pub struct UpdateResults {
-    /// Scenarios and reports whose pages are meant; without any, all.
-    pub names: Vec<String>,
-    /// Write nothing; print what would change, and exit 1 if anything would, or if seeds of a page fail.
-    #[arg(long)]
-    pub check: bool,
 }
 
 /// `witness`.

@@ -1,10 +1,8 @@
 //! `study NAME`: runs [`kernel::study`], and prints a table with intervals, the Pareto front and a
 //! recommendation. Heat maps are written to the study's directory.
 
-mod keep;
-
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -18,11 +16,10 @@ use kernel::study::{StudyConfig, StudyRunner};
 use report::interrupt::Interrupt;
 use report::study::{StudyReport, map_file, progress};
 use report::terminal::{Paint, err, out};
+use reproduce::results::update_study;
 
 use crate::args::{seeds, setting, size};
 use crate::machine::MachineArgs;
-
-pub use keep::update_results;
 
 /// What makes a study another than its file says.
 const TYPED: [&str; 10] = [
@@ -93,7 +90,7 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Error> {
     args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
     let config = config(session, args)?;
     if args.update_results {
-        return keep::renew(session, config);
+        return update_results(session, config);
     }
     let runner = StudyRunner::new(session, config)?;
     let interrupt = Interrupt::listen()?;
@@ -124,6 +121,18 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Error> {
         Form::Csv => report.csv(),
     });
     Ok(result.exit_code)
+}
+
+/// Runs the study and writes its files to `results/studies`.
+fn update_results(session: &Session, config: StudyConfig) -> Result<i32, Error> {
+    let interrupt = Interrupt::listen()?;
+    let written = &mut |path: &Path| out(&format!("{} written\n", path.display()));
+    if update_study(session, config, &|| interrupt.is_stopped(), written)? {
+        return Ok(exit::OK);
+    }
+    interrupt.claim();
+    err("interrupted; type it again to go on\n");
+    Ok(exit::INTERRUPTED)
 }
 
 /// What the flags stand for.

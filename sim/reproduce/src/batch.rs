@@ -2,16 +2,14 @@
 
 use std::sync::atomic::Ordering;
 
-use kernel::sweep::batch::{self, Counters};
-pub use kernel::sweep::batch::{Measured, Order, Runs};
-
 use kernel::error::Error;
 use kernel::session::Session;
+use kernel::sweep::batch::{self, Counters, Order, Runs};
 use report::interrupt::Interrupt;
 use report::progress::{Progress, meanwhile};
 
 /// Runs all orders on `jobs` worker processes. Returns `None` if a signal came.
-pub fn gather(
+pub(crate) fn run_batch(
     session: &Session,
     name: &str,
     orders: &[Order],

@@ -1,38 +1,45 @@
-//! Waiting times of `plants`: how many seeds of a range it takes until one is a catch.
+//! The search of one range of seeds, and its waiting time.
 //!
-//! A range that ends without a catch is censored: the time is longer than the range, nobody knows by how
-//! much. Such times sort above all others, so a quantile is a value that occurred or is known only from
-//! below. Left out: estimates of what was not seen. Source: censoring as in survival analysis.
+//! A range without a catch is right-censored, as in survival analysis. Censored times sort above all others, so a
+//! quantile is either an observed value or only a lower bound.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use kernel::error::Error;
 
-/// The check, and the seed and the position of the scenario with which to see it again.
-pub type Catch = (String, u64, usize);
+/// The number of ranges into which the seeds are split.
+pub(super) const RANGES: u64 = 20;
 
-/// The search of one range.
+/// A failing seed.
 #[derive(Clone, Debug)]
-pub struct Hunt {
-    /// Which of the ranges.
+pub(super) struct Catch {
+    pub check: String,
+    pub seed: u64,
+    /// The index of the scenario in the default sweep.
+    pub scenario: usize,
+}
+
+/// The result of searching one range.
+#[derive(Clone, Debug)]
+pub(super) struct RangeResult {
+    /// The index of the range.
     pub range: u64,
-    /// Seeds that were run, the one that failed included.
+    /// How many seeds were run, including the one that failed.
     pub seeds: u64,
-    /// What failed; `None`: nothing in the whole range.
     pub caught: Option<Catch>,
-    /// How long it took on the wall.
+    /// Elapsed wall time.
     pub wall: Duration,
 }
 
-/// Tries the seeds of a range until one is a catch; a seed that cannot be tried ends the search.
-pub fn search(
+/// Runs seeds until one is a catch or an error. Returns `None` if `stop` ended the search.
+pub(super) fn search_range(
     range: u64,
     seeds: Range<u64>,
     stop: &dyn Fn() -> bool,
-    mut caught_by: impl FnMut(u64) -> Result<Option<Catch>, Error>,
-) -> Result<Option<Hunt>, Error> {
-    let begun = Instant::now();
+    caught_by: &mut dyn FnMut(u64) -> Result<Option<Catch>, Error>,
+) -> Result<Option<RangeResult>, Error> {
+    let started = Instant::now();
     let mut run = 0;
     let mut caught = None;
     for seed in seeds {
@@ -45,25 +52,25 @@ pub fn search(
             break;
         }
     }
-    Ok(Some(Hunt { range, seeds: run, caught, wall: begun.elapsed() }))
+    Ok(Some(RangeResult { range, seeds: run, caught, wall: started.elapsed() }))
 }
 
-/// How long a catch took, or what was spent without one.
+/// A waiting time, which may be censored.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Wait<T> {
-    /// Caught with it.
+pub(super) enum Wait<T> {
+    /// The time until the catch.
     Caught(T),
-    /// Censored: it takes longer.
+    /// The time spent without a catch: a lower bound.
     Above(T),
 }
 
 impl<T: Copy> Wait<T> {
-    /// What a hunt spent.
-    pub fn of(hunt: &Hunt, spent: T) -> Wait<T> {
-        if hunt.caught.is_some() { Wait::Caught(spent) } else { Wait::Above(spent) }
+    /// The waiting time of a range in which `spent` was used.
+    pub fn of(result: &RangeResult, spent: T) -> Wait<T> {
+        if result.caught.is_some() { Wait::Caught(spent) } else { Wait::Above(spent) }
     }
 
-    /// The value, if it is known.
+    /// The value, unless it is censored.
     pub fn known(self) -> Option<T> {
         match self {
             Wait::Caught(value) => Some(value),
@@ -71,7 +78,7 @@ impl<T: Copy> Wait<T> {
         }
     }
 
-    /// For people.
+    /// Formats the value; a censored one as `> VALUE`.
     pub fn show(self, text: impl Fn(T) -> String) -> String {
         match self {
             Wait::Caught(value) => text(value),
@@ -79,7 +86,7 @@ impl<T: Copy> Wait<T> {
         }
     }
 
-    /// In order: every catch, by what it took, and then what is censored.
+    /// Sorts by value, with censored times after all others.
     pub fn sorted(
         mut all: Vec<Wait<T>>,
         by: impl Fn(&T, &T) -> std::cmp::Ordering,
@@ -97,9 +104,9 @@ impl<T: Copy> Wait<T> {
 mod tests {
     use kernel::claims::accept::quantile;
     use kernel::outcome::exit;
+    use report::text::grouped;
 
     use super::*;
-    use report::text::grouped;
 
     #[test]
     fn quantiles_are_values_that_occurred() {
@@ -110,18 +117,22 @@ mod tests {
         assert_eq!(quantile::<u64>(&[], 50), None);
     }
 
-    fn hunts(lengths: &[(u64, bool)]) -> Vec<Hunt> {
-        let of = |(range, (seeds, caught)): (usize, &(u64, bool))| Hunt {
+    fn catch(seed: u64) -> Catch {
+        Catch { check: "read_fresh".to_string(), seed, scenario: 0 }
+    }
+
+    fn results(lengths: &[(u64, bool)]) -> Vec<RangeResult> {
+        let of = |(range, (seeds, caught)): (usize, &(u64, bool))| RangeResult {
             range: range as u64,
             seeds: *seeds,
-            caught: caught.then(|| ("read_fresh".to_string(), 0, 0)),
+            caught: caught.then(|| catch(0)),
             wall: Duration::from_millis(*seeds),
         };
         lengths.iter().enumerate().map(of).collect()
     }
 
     fn quantiles(lengths: &[(u64, bool)]) -> [Option<u64>; 2] {
-        let all = hunts(lengths).iter().map(|h| Wait::of(h, h.seeds)).collect();
+        let all = results(lengths).iter().map(|h| Wait::of(h, h.seeds)).collect();
         let all = Wait::sorted(all, u64::cmp);
         [50, 95].map(|percent| quantile(&all, percent).and_then(|wait| wait.known()))
     }
@@ -145,17 +156,17 @@ mod tests {
     fn a_seed_that_cannot_be_run_has_not_escaped() {
         let go_on = || false;
         let tried = |bad: u64| {
-            search(0, 0..9, &go_on, |seed| match seed {
+            search_range(0, 0..9, &go_on, &mut |seed| match seed {
                 n if n == bad => Err(Error::unrun("seed", kernel::run::PANICKED.to_string())),
-                5 => Ok(Some(("read_fresh".to_string(), seed, 0))),
+                5 => Ok(Some(catch(seed))),
                 _ => Ok(None),
             })
         };
         let failure = tried(3).unwrap_err();
         assert_eq!(failure.code, exit::IO);
         assert!(failure.text.contains("seed: the simulator itself panicked"), "{}", failure.text);
-        let hunt = tried(8).unwrap().unwrap();
-        assert_eq!((hunt.seeds, hunt.caught.map(|c| c.1)), (6, Some(5)));
-        assert!(search(0, 0..9, &|| true, |_| Ok(None)).unwrap().is_none());
+        let result = tried(8).unwrap().unwrap();
+        assert_eq!((result.seeds, result.caught.map(|c| c.seed)), (6, Some(5)));
+        assert!(search_range(0, 0..9, &|| true, &mut |_| Ok(None)).unwrap().is_none());
     }
 }

@@ -1,16 +1,13 @@
-//! `reproduce REPORT --fit-on SCENARIO`: what the report's other scenarios would have been foretold,
-//! had the constants been fitted on this one. The constants are those that the profile says were fitted
-//! on rows of the report, and they are fitted on the rows of the named scenario that have the same
-//! measures. Those rows count as fitted then, and the ones that the profile names as predicted.
+//! Fits a report's constants on one scenario, to see how well they then predict the others.
 //!
-//! The search goes from the profile's values by factors, each constant alone, to the least sum of squared
-//! logarithms of simulated over printed; when no step is better, steps become smaller. It is bounded: no
-//! constant leaves a quarter to four times its value, and there are [`ROUNDS_MAX`] rounds. Models to
-//! scale are run as they are for that, and judged at full scale.
+//! The constants are those that the profile marks as fitted on rows of the report. They are fitted again on the
+//! rows of the chosen scenario that have the same metrics. Those rows then count as fitted, and the rows that the
+//! profile names as predicted.
 //!
-//! `--out` writes the profile. In `sim/profiles` it is one more machine, for `--set profile=NAME`; a
-//! scenario that names it has to say which of its rows are fitted now. Left out: constants that depend on
-//! each other so much that no single step helps.
+//! The search is a coordinate descent from the profile's values with multiplicative steps, which shrink when none
+//! improves the fit. It runs scaled-down scenarios as they are.
+//!
+//! Not supported: constants that are so strongly coupled that no step along a single one helps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,61 +15,68 @@ use std::sync::Arc;
 
 use kernel::claims::accept::scaled;
 use kernel::claims::{Role, Row, Simulated};
-use kernel::profile::Constant;
-use kernel::scenario::Scenario;
-
-use crate::gather::{Measured, Order, Runs, gather};
-use crate::reproduce::Bench;
-use crate::scoreboard::Judged;
 use kernel::error::Error;
 use kernel::files::write_atomically;
+use kernel::profile::Constant;
+use kernel::scenario::Scenario;
 use kernel::session::{Session, known};
+use kernel::sweep::batch::{Measured, Order, Runs};
 use report::interrupt::Interrupt;
+
+use super::score::ScoredRow;
+use super::selection::Selection;
+use crate::batch::run_batch;
 
 /// Seeds of each trial.
 const SEEDS: u64 = 2;
-/// Rounds of trials, each with two for every constant.
+/// Each round runs two trials for every constant.
 const ROUNDS_MAX: usize = 10;
-/// The factor of the first steps, and of the last.
+/// The factor of the first step.
 const STEP_FIRST: f64 = 1.4;
+/// The search ends when the factor falls below this.
 const STEP_LAST: f64 = 1.04;
-/// How far a constant may go, in percent.
+/// The bounds of a constant, in percent of the profile's value.
 const PERCENT: std::ops::RangeInclusive<u64> = 25..=400;
 
-/// Constants and the rows that they were fitted on.
-pub struct Fitted {
-    profile: String,
-    on: String,
-    /// Name, value before, value now.
-    constants: Vec<(String, String, String)>,
-    /// As they are set.
+/// Fitted constants and the rows that they were fitted on.
+pub(super) struct Fit {
+    pub profile: String,
+    pub scenario: String,
+    pub constants: Vec<FittedConstant>,
+    /// The constants as overrides of scenario keys.
     sets: Vec<(String, String)>,
-    rows: BTreeSet<String>,
-    trials: usize,
+    pub rows: BTreeSet<String>,
+    pub trials: usize,
 }
 
-/// What is fitted on what.
-struct Task {
+pub(super) struct FittedConstant {
+    pub name: String,
+    pub before: String,
+    pub after: String,
+}
+
+/// The constants to fit, and the rows to fit them on.
+struct Problem {
     scenario: Arc<Scenario>,
     constants: Vec<Constant>,
-    /// Measures and what the report prints of them.
-    wanted: Vec<(String, f64)>,
+    /// Metrics with their published values.
+    targets: Vec<(String, f64)>,
     rows: BTreeSet<String>,
 }
 
-/// The measure of a row and the middle of what the report prints.
+/// A row's metric, and the midpoint of the published interval.
 fn figure(row: &Row) -> Option<(&str, f64)> {
     let Simulated::Measure(name, printed) = &row.simulated else { return None };
     printed.interval().map(|(low, high)| (name.as_str(), (low + high) / 2.0))
 }
 
-impl Task {
-    fn new(bench: &Bench<'_>, on: &str) -> Result<Task, Error> {
-        let names: BTreeSet<&str> = bench.rows.iter().map(|(s, _)| s.name.as_str()).collect();
+impl Problem {
+    fn new(selection: &Selection<'_>, on: &str) -> Result<Problem, Error> {
+        let names: BTreeSet<&str> = selection.rows.iter().map(|(s, _)| s.name.as_str()).collect();
         known(on, names, "--fit-on: no scenario of this report")?;
-        let (first, _) = bench.rows.iter().find(|(s, _)| s.name == on).expect("it is known");
+        let (first, _) = selection.rows.iter().find(|(s, _)| s.name == on).expect("it is known");
         let profile = &first.head.profile;
-        let fitted = bench.rows.iter().filter(|(_, row)| row.role == Role::Fitted);
+        let fitted = selection.rows.iter().filter(|(_, row)| row.role == Role::Fitted);
         let here = fitted.filter(|(s, _)| s.head.profile == *profile);
         let (named, measures): (BTreeSet<String>, BTreeSet<&str>) =
             here.filter_map(|(_, row)| Some((row.name(), figure(row)?.0))).unzip();
@@ -82,7 +86,7 @@ impl Task {
         }
         let names_one = |c: &&Constant| c.fitted_on.iter().any(|row| named.contains(row));
         let constants = first.profile.constants.iter().filter(names_one).cloned().collect();
-        let rows = bench.rows.iter().filter(|(s, _)| s.name == on);
+        let rows = selection.rows.iter().filter(|(s, _)| s.name == on);
         let rows = rows.filter(|(_, row)| figure(row).is_some_and(|f| measures.contains(f.0)));
         let rows: Vec<&(Arc<Scenario>, Row)> = rows.collect();
         let Some((scenario, _)) = rows.first() else {
@@ -90,21 +94,21 @@ impl Task {
             let text = format!("--fit-on: `{on}` claims nothing about {}", measures.join(" or "));
             return Err(Error::usage(text));
         };
-        // What a model to scale has of it.
+        // The published value, scaled down like the model.
         let modelled = |(s, row): &&(Arc<Scenario>, Row)| {
             let (name, value) = figure(row)?;
             let times = if row.sized { s.head.scale as f64 } else { 1.0 };
             Some((name.to_string(), value / times))
         };
-        Ok(Task {
+        Ok(Problem {
             scenario: scenario.clone(),
             constants,
-            wanted: rows.iter().filter_map(modelled).collect(),
+            targets: rows.iter().filter_map(modelled).collect(),
             rows: rows.iter().map(|(_, row)| row.name()).collect(),
         })
     }
 
-    /// Values of all constants at so many percent of the profile's.
+    /// The value of each constant at the given percentage of the profile's value.
     fn values(&self, percent: &[u64]) -> Vec<String> {
         let value = |(c, p): (&Constant, &u64)| {
             scaled(&c.value, *p).map_or_else(|| c.value.clone(), |(value, _)| value)
@@ -117,34 +121,34 @@ impl Task {
         keys.zip(self.values(percent)).collect()
     }
 
-    /// How far runs are from the report.
+    /// The sum of squared logarithms of simulated over published values.
     fn distance(&self, runs: &Runs) -> f64 {
         let one = |(name, wanted): &(String, f64)| match runs.measure(name, &(0..SEEDS)) {
             Measured::All(spread, _) if spread.p50 > 0.0 => (spread.p50 / wanted).ln().powi(2),
             _ => f64::INFINITY,
         };
-        self.wanted.iter().map(one).sum()
+        self.targets.iter().map(one).sum()
     }
 }
 
-/// Fits the report's constants on one scenario; `None` if a signal came.
-pub fn fit(
-    bench: &Bench<'_>,
+/// Fits the report's constants on the scenario `on`. Returns `None` if interrupted.
+pub(super) fn fit(
+    selection: &Selection<'_>,
     on: &str,
     jobs: usize,
     interrupt: &Interrupt,
-) -> Result<Option<Fitted>, Error> {
-    let task = Task::new(bench, on)?;
-    let session = bench.session;
+) -> Result<Option<Fit>, Error> {
+    let problem = Problem::new(selection, on)?;
+    let session = selection.session;
     let mut trials = 0;
     let mut tried = |points: &[Vec<u64>]| -> Result<Option<Vec<f64>>, Error> {
-        let order = |point: &Vec<u64>| Order::new(session, on, task.sets(point), 0..SEEDS);
+        let order = |point: &Vec<u64>| Order::new(session, on, problem.sets(point), 0..SEEDS);
         let orders: Vec<Order> = points.iter().map(order).collect::<Result<_, _>>()?;
         trials += points.len();
-        let runs = gather(session, "fit", &orders, jobs, interrupt)?;
-        Ok(runs.map(|all| all.iter().map(|runs| task.distance(runs)).collect()))
+        let runs = run_batch(session, "fit", &orders, jobs, interrupt)?;
+        Ok(runs.map(|all| all.iter().map(|runs| problem.distance(runs)).collect()))
     };
-    let mut at = vec![100; task.constants.len()];
+    let mut at = vec![100; problem.constants.len()];
     let Some(mut best) = tried(std::slice::from_ref(&at))?.map(|d| d[0]) else { return Ok(None) };
     let mut step = STEP_FIRST;
     for _ in 0..ROUNDS_MAX {
@@ -158,7 +162,10 @@ pub fn fit(
         let Some(distances) = tried(&points)? else { return Ok(None) };
         let nearest = distances.iter().zip(&points).min_by(|a, b| a.0.total_cmp(b.0));
         match nearest.filter(|(distance, _)| **distance < best) {
-            Some((distance, point)) => (best, at) = (*distance, point.clone()),
+            Some((distance, point)) => {
+                best = *distance;
+                at = point.clone();
+            }
             None => step = step.sqrt(),
         }
         if step < STEP_LAST {
@@ -166,64 +173,56 @@ pub fn fit(
         }
     }
     if !best.is_finite() {
-        let names: Vec<&str> = task.wanted.iter().map(|(name, _)| name.as_str()).collect();
+        let names: Vec<&str> = problem.targets.iter().map(|(name, _)| name.as_str()).collect();
         let text = format!("--fit-on: runs of `{on}` do not all come to {}", names.join(" and "));
         return Err(Error::data(text));
     }
-    let sets = task.sets(&at);
-    let values = task.values(&at);
-    let profile = task.scenario.head.profile.0.clone();
-    let constants = task.constants.iter().zip(values);
-    let constants = constants.map(|(c, now)| (c.name.clone(), c.value.clone(), now)).collect();
-    let on = on.to_string();
-    let rows = task.rows;
-    Ok(Some(Fitted { profile, on, constants, sets, rows, trials }))
+    let sets = problem.sets(&at);
+    let values = problem.values(&at);
+    let profile = problem.scenario.head.profile.0.clone();
+    let constants = problem.constants.iter().zip(values);
+    let constants = constants
+        .map(|(c, after)| FittedConstant { name: c.name.clone(), before: c.value.clone(), after })
+        .collect();
+    let scenario = on.to_string();
+    let rows = problem.rows;
+    Ok(Some(Fit { profile, scenario, constants, sets, rows, trials }))
 }
 
-impl Fitted {
-    /// Sets the constants in all scenarios that have the profile.
-    pub fn set(&self, bench: &mut Bench<'_>) {
-        for scenario in bench.all.iter().filter(|s| s.head.profile.0 == self.profile) {
-            bench.sets.entry(scenario.name.clone()).or_default().extend(self.sets.clone());
+impl Fit {
+    /// Sets the constants in all scenarios that use the profile.
+    pub fn apply(&self, selection: &mut Selection<'_>) {
+        for scenario in selection.all.iter().filter(|s| s.head.profile.0 == self.profile) {
+            selection.sets.entry(scenario.name.clone()).or_default().extend(self.sets.clone());
         }
     }
 
-    /// Gives rows the roles that they have now: who was fitted is what the one is that took its place.
-    pub fn mark(&self, rows: &mut [Judged]) {
+    /// Marks the rows of the fit as fitted. A row that was fitted before takes the former role of the row
+    /// that replaces it.
+    pub fn reassign_roles(&self, rows: &mut [ScoredRow]) {
         let measure = |row: &Row| figure(row).map(|figure| figure.0.to_string());
-        let fitted = rows.iter().filter(|judged| self.rows.contains(&judged.row.name()));
+        let fitted = rows.iter().filter(|scored| self.rows.contains(&scored.row.name()));
         let roles: BTreeMap<Option<String>, Role> =
-            fitted.map(|judged| (measure(&judged.row), judged.row.role)).collect();
-        let alike = |j: &&mut Judged| j.scenario.head.profile.0 == self.profile;
-        for judged in rows.iter_mut().filter(alike) {
-            if self.rows.contains(&judged.row.name()) {
-                judged.row.role = Role::Fitted;
-                judged.constants = self.constants.iter().map(|c| c.0.clone()).collect();
-            } else if judged.row.role == Role::Fitted {
-                let role = roles.get(&measure(&judged.row)).copied();
-                judged.row.role = role.unwrap_or(Role::Predicted);
+            fitted.map(|scored| (measure(&scored.row), scored.row.role)).collect();
+        let alike = |r: &&mut ScoredRow| r.scenario.head.profile.0 == self.profile;
+        for scored in rows.iter_mut().filter(alike) {
+            if self.rows.contains(&scored.row.name()) {
+                scored.row.role = Role::Fitted;
+                scored.constants = self.constants.iter().map(|c| c.name.clone()).collect();
+            } else if scored.row.role == Role::Fitted {
+                let role = roles.get(&measure(&scored.row)).copied();
+                scored.row.role = role.unwrap_or(Role::Predicted);
             }
         }
     }
 
-    /// What was fitted, for people.
-    pub fn told(&self) -> String {
-        let rows = self.rows.len();
-        let trials = self.trials;
-        let mut text = format!("fitted on {rows} rows of {} by {trials} trials:\n", self.on);
-        for (name, before, now) in &self.constants {
-            text.push_str(&format!("  {name} = {now}   # {before} in {}\n", self.profile));
-        }
-        text
-    }
-
     /// Writes the profile with these constants.
-    pub fn write(&self, session: &Session, path: &Path) -> Result<(), Error> {
+    pub fn write_profile(&self, session: &Session, path: &Path) -> Result<(), Error> {
         let (_, text) = session.library.profile_text(&self.profile)?;
         write_atomically(path, &self.rewritten(&text))
     }
 
-    /// A profile's text with what was fitted in the place of what was there.
+    /// A profile's text with `value` and `fitted_on` of the fitted constants replaced.
     fn rewritten(&self, text: &str) -> String {
         let mut out = String::new();
         let mut now = None;
@@ -231,7 +230,7 @@ impl Fitted {
         let rows: Vec<String> = self.rows.iter().map(|row| format!("\"{row}\"")).collect();
         for line in text.lines() {
             if let Some(section) = line.strip_prefix('[').and_then(|l| l.strip_suffix(']')) {
-                now = self.constants.iter().find(|c| c.0 == section).map(|c| &c.2);
+                now = self.constants.iter().find(|c| c.name == section).map(|c| &c.after);
             }
             let value = line.starts_with("value =");
             let fitted = line.starts_with("fitted_on =");
@@ -255,11 +254,15 @@ mod tests {
 
     #[test]
     fn a_profile_is_rewritten_where_it_was_fitted() {
-        let constants = vec![("cost.row.per_mb".to_string(), "3ms".to_string(), "4ms".to_string())];
+        let constants = vec![FittedConstant {
+            name: "cost.row.per_mb".to_string(),
+            before: "3ms".to_string(),
+            after: "4ms".to_string(),
+        }];
         let profile = "p".to_string();
-        let on = "s".to_string();
+        let scenario = "s".to_string();
         let rows = BTreeSet::from(["000: B".to_string()]);
-        let fitted = Fitted { profile, on, constants, sets: Vec::new(), rows, trials: 3 };
+        let fitted = Fit { profile, scenario, constants, sets: Vec::new(), rows, trials: 3 };
         let text = "[cores]\nvalue = \"4\"\nfitted_on = []\n[cost.row.per_mb]\nvalue = \"3ms\"\n\
                     fitted_on = [\n    \"000: A\",\n]\n[clock]\nvalue = \"0\"\n";
         let expected = "[cores]\nvalue = \"4\"\nfitted_on = []\n[cost.row.per_mb]\nvalue = \"4ms\"\n\

@@ -1,27 +1,25 @@
-//! Draws that follow coverage, for `plants --guided`. A seed that has reached a pair of state and fault which
-//! no run before it had is run again up to there, and with other draws after it (`kernel::branch`); of
-//! several new pairs the last is taken, since a branch then keeps them all. Seeds without a new pair are
-//! left.
+//! Coverage-guided search. A seed that reaches a new pair of node state and fault is run again up to that point,
+//! and with other random draws after it ([`kernel::branch`]). The branch starts after the last new pair, so it
+//! keeps all of them. A branch counts as one seed.
 //!
-//! A branch costs what a seed costs and counts as one. Left out: branches of branches.
+//! Not supported: branches of branches.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kernel::Time;
 use kernel::branch::Branch;
-
 use kernel::sweep::coverage::Pair;
 
-/// What one search has reached.
+/// The coverage of one range of seeds.
 #[derive(Default)]
-pub struct Guide {
+pub(super) struct Guide {
     reached: BTreeSet<Pair>,
-    /// The seed to go back to, and where to leave it.
+    /// The seed to branch from next, and the branch.
     pub next: Option<(u64, Branch)>,
 }
 
 impl Guide {
-    /// Takes note of the pairs of a run: of this seed, or of a branch.
+    /// Records the pairs of a run. `seed` is `None` if the run was a branch.
     pub fn learn(&mut self, seed: Option<u64>, pairs: BTreeMap<Pair, Time>) {
         let new =
             pairs.into_iter().filter_map(|(pair, at)| self.reached.insert(pair).then_some(at));

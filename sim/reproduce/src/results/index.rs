@@ -1,8 +1,5 @@
-//! `results/README.md`: every file of that folder with what it answers and its result in one line, so that
-//! one can choose. An illness stands beside its cure, scenarios by the node that they run, and what is said
-//! of a file is read from that file: so the index is whole whichever of them were renewed.
-//!
-//! Left out: pictures, which belong to the page of their study.
+//! `results/README.md`: one line for each page, with its question and its result. Results are read from the
+//! pages, so the index is complete even if only some of them were generated again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,20 +7,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kernel::scenario::{Scenario, Symptom};
-
-use crate::document::markdown;
-use kernel::error::Error;
 use kernel::session::Session;
 use report::run::page::asked_for;
 use report::table::short;
 
-/// Figures of a scenario that shows no illness.
+use super::markdown::markdown_table;
+
+/// How many metrics are listed for a scenario without symptoms.
 const FIGURES_MAX: usize = 3;
-/// Characters of a result.
+/// The maximum length of a study's answer, in characters.
 const WIDTH: usize = 200;
 
-/// The index of a folder of results.
-pub fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Result<String, Error> {
+/// Generates the index from the pages in `dir`.
+pub(super) fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> String {
     let read = |file: &str| fs::read_to_string(dir.join(file)).unwrap_or_default();
     let mut text = format!(
         "# Results\n\nWhat reports, studies and scenarios come to. `{} update-results` writes these files, \
@@ -34,7 +30,7 @@ pub fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Result<Str
     let mut part = |title: &str, heads: [&str; 3], rows: Vec<[String; 3]>| {
         if !rows.is_empty() {
             let rows: Vec<Vec<String>> = rows.into_iter().map(Vec::from).collect();
-            text.push_str(&format!("\n## {title}\n\n{}", markdown(&heads, &rows)));
+            text.push_str(&format!("\n## {title}\n\n{}", markdown_table(&heads, &rows)));
         }
     };
     let library = &session.library;
@@ -66,20 +62,20 @@ pub fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Result<Str
         let title = format!("Scenarios of `{}`", node.word);
         part(&title, ["file", "what happens", "comes to"], shown.map(row).collect());
     }
-    Ok(text)
+    text
 }
 
 fn link(name: &str, file: &str) -> String {
     format!("[{name}]({file})")
 }
 
-/// The line that sums up a report.
+/// The line of totals on a report's page.
 fn closing(page: &str) -> String {
     let line = page.lines().find(|line| line.contains(" rows, ") && line.contains(" predicted"));
     line.unwrap_or("-").trim().to_string()
 }
 
-/// The first sentence of what a study recommends, or on what it turns; else how many cells it has.
+/// The first sentence of a study's conclusions or, if it has none, its number of cells.
 fn answer(page: &str) -> String {
     let heads = ["\n  recommended\n", "\n  on what it turns\n"];
     let told: Vec<&str> = heads.iter().flat_map(|head| page.split(head).skip(1)).collect();
@@ -95,7 +91,7 @@ fn answer(page: &str) -> String {
     format!("{}{more}", short(sentence, WIDTH))
 }
 
-/// What the symptoms are about, here and in the cure; of a scenario without any its first figures.
+/// The metrics of a scenario's symptoms, with and without its cure; its first metrics if it has no symptoms.
 fn figures(scenario: &Scenario, cure: Option<String>, page: &str) -> String {
     let measures = measures(page);
     let symptoms = scenario.shows.iter().flat_map(|shows| &shows.symptoms);
@@ -117,7 +113,7 @@ fn figures(scenario: &Scenario, cure: Option<String>, page: &str) -> String {
     format!("{}{cure}", told.join("; "))
 }
 
-/// The figures of a run's page by their names: here, and in the cure if there is one.
+/// The metrics on a scenario's page by name: its own value, then its cure's if it has one.
 fn measures(page: &str) -> BTreeMap<&str, Vec<&str>> {
     let lines = page.lines().skip_while(|line| !line.starts_with("  measures ")).skip(1);
     let rows = lines.take_while(|line| !line.is_empty()).filter_map(|line| {

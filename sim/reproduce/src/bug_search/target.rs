@@ -1,0 +1,132 @@
+//! The injected bugs to search for, each with the scenarios that should catch it.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use kernel::error::Error;
+use kernel::history::Trace;
+use kernel::parallel::Stop;
+use kernel::run::Options;
+use kernel::scenario::Scenario;
+use kernel::session::{Session, known};
+use kernel::shrink::Failure;
+use kernel::sweep::coverage;
+use serde::Serialize;
+
+use super::guide::Guide;
+use super::range::{Catch, RangeResult, search_range};
+
+/// The name prefix of the scenarios of the default sweep.
+pub(super) const SWARM: &str = "swarm";
+/// The name prefix of injected changes that are not bugs. They are searched for only by name.
+const NEUTRAL: &str = "neutral_";
+
+/// An injected bug and its node's default sweep.
+pub(super) struct Target {
+    pub word: &'static str,
+    pub swarms: Vec<Arc<Scenario>>,
+}
+
+/// Bugs that are not searched for, because their node has no default sweep.
+#[derive(Clone, Serialize)]
+pub(super) struct Skipped {
+    pub node: &'static str,
+    pub plants: Vec<&'static str>,
+}
+
+/// Pairs each bug in `words`, or each but the neutral ones if `words` is empty, with its node's default sweep.
+pub(super) fn select(
+    session: &Session,
+    words: &[String],
+) -> Result<(Vec<Target>, Vec<Skipped>), Error> {
+    let all = || session.registry.nodes.iter().flat_map(|n| n.plants).map(|p| p.0);
+    for word in words {
+        known(word, all(), "no node has a plant")?;
+    }
+    let mut swarms = Vec::new();
+    for name in session.library.scenario_names().iter().filter(|n| n.starts_with(SWARM)) {
+        swarms.push(session.scenario(name, &[])?);
+    }
+    // Nodes may share bugs; it is enough that one of them has a default sweep.
+    let swept = |word: &str| {
+        let mut nodes =
+            session.registry.nodes.iter().filter(|n| n.plants.iter().any(|p| p.0 == word));
+        nodes.any(|n| swarms.iter().any(|s| s.cluster.node.0 == n.word))
+    };
+    let mut targets = Vec::new();
+    let mut skipped = Vec::new();
+    for node in &session.registry.nodes {
+        let own: Vec<Arc<Scenario>> =
+            swarms.iter().filter(|s| s.cluster.node.0 == node.word).cloned().collect();
+        let wanted = |word: &&str| {
+            if words.is_empty() {
+                !word.starts_with(NEUTRAL)
+            } else {
+                words.iter().any(|w| w == word)
+            }
+        };
+        let found: Vec<&str> = node.plants.iter().map(|p| p.0).filter(wanted).collect();
+        if !own.is_empty() {
+            targets.extend(found.into_iter().map(|word| Target { word, swarms: own.clone() }));
+            continue;
+        }
+        let alone: Vec<&str> = found.into_iter().filter(|word| !swept(word)).collect();
+        if let Some(word) = alone.first()
+            && !words.is_empty()
+        {
+            let text = format!("{word}: node `{}` has no scenario named {SWARM}*", node.word);
+            return Err(Error::usage(text));
+        }
+        if !alone.is_empty() {
+            skipped.push(Skipped { node: node.word, plants: alone });
+        }
+    }
+    if targets.is_empty() {
+        return Err(Error::usage("there are no plants to search for"));
+    }
+    Ok((targets, skipped))
+}
+
+impl Target {
+    /// The options of a run with this bug injected.
+    pub fn options(&self, seed: u64) -> Options {
+        Options { plants: vec![self.word.to_string()], trace: Trace::Ops, ..Options::seed(seed) }
+    }
+
+    /// Runs `seeds` until one fails. Returns `None` if `stop` ended the search.
+    pub fn search(
+        &self,
+        session: &Session,
+        range: u64,
+        seeds: Range<u64>,
+        guided: bool,
+        stop: Stop<'_>,
+    ) -> Result<Option<RangeResult>, Error> {
+        let first = seeds.start;
+        let mut fresh = seeds.start;
+        let mut guide = Guide::default();
+        search_range(range, seeds, stop, &mut |_| {
+            let (seed, branch) =
+                guide.next.take().map_or((fresh, None), |(seed, at)| (seed, Some(at)));
+            fresh += u64::from(branch.is_none());
+            let at = ((seed - first) % self.swarms.len() as u64) as usize;
+            let scenario = &self.swarms[at];
+            let trace = if guided { Trace::Short } else { Trace::Ops };
+            let options = Options { branch, trace, ..self.options(seed) };
+            let named = |why| {
+                let word = self.word;
+                let name = &scenario.name;
+                Error::unrun(&format!("{word}: seed {seed} of {name}"), why)
+            };
+            let outcome = kernel::run::run(scenario, session.registry, &options).map_err(named)?;
+            if guided {
+                guide.learn(branch.is_none().then_some(seed), coverage::pairs(&outcome));
+            }
+            Ok(Failure::of(&outcome, scenario).map(|failure| Catch {
+                check: failure.check,
+                seed,
+                scenario: at,
+            }))
+        })
+    }
+}

@@ -1,0 +1,135 @@
+//! The result of a calibration: quartiles for each size, and a linear cost for each kind of work.
+
+use host::Calibration;
+use serde::Serialize;
+
+use super::environment::Environment;
+
+/// The measured costs. Serialized, this is the output of `calibrate --format json`.
+#[derive(Serialize)]
+pub struct Costs {
+    #[serde(flatten)]
+    pub(super) environment: Environment,
+    pub(super) rounds: u64,
+    pub(super) kinds: Vec<KindCost>,
+}
+
+/// The cost of one kind of work: `base_ns + bytes * per_mb_ns / 1 MB`.
+#[derive(Serialize)]
+pub(super) struct KindCost {
+    pub kind: &'static str,
+    pub about: &'static str,
+    pub base_ns: f64,
+    pub per_mb_ns: f64,
+    pub unit: &'static str,
+    #[serde(skip)]
+    pub unit_bytes: u64,
+    /// The marginal cost of a unit, or the base cost if a unit has no bytes.
+    pub unit_ns: f64,
+    pub pieces: Vec<Timing>,
+}
+
+impl KindCost {
+    pub fn new(work: &Calibration, pieces: Vec<Timing>) -> KindCost {
+        let points: Vec<(f64, f64)> =
+            pieces.iter().map(|p| (p.bytes as f64, p.median_ns)).collect();
+        let line = Line::through(&points);
+        KindCost {
+            kind: work.kind,
+            about: work.about,
+            base_ns: line.base,
+            per_mb_ns: line.per_mb,
+            unit: work.unit,
+            unit_bytes: work.unit_bytes,
+            unit_ns: match work.unit_bytes {
+                0 => line.base,
+                bytes => line.per_mb * bytes as f64 / 1e6,
+            },
+            pieces,
+        }
+    }
+}
+
+/// The time that a kind of work takes at one size.
+#[derive(Serialize)]
+pub(super) struct Timing {
+    pub bytes: u64,
+    /// Repetitions in each round.
+    pub times: u64,
+    pub p25_ns: f64,
+    pub median_ns: f64,
+    pub p75_ns: f64,
+}
+
+impl Timing {
+    /// `samples_ns` has one entry for each round, and must not be empty.
+    pub fn new(bytes: u64, times: u64, samples_ns: Vec<f64>) -> Timing {
+        let [p25_ns, median_ns, p75_ns] = quartiles(samples_ns);
+        Timing { bytes, times, p25_ns, median_ns, p75_ns }
+    }
+}
+
+fn quartiles(mut values: Vec<f64>) -> [f64; 3] {
+    values.sort_by(f64::total_cmp);
+    [1, 2, 3].map(|q| values[(values.len() - 1) * q / 4])
+}
+
+/// `base + bytes * per_mb / 1 MB`, in nanoseconds.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Line {
+    base: f64,
+    per_mb: f64,
+}
+
+impl Line {
+    /// The non-negative least-squares line. Errors are relative, or the largest size would decide the cost of
+    /// the smallest.
+    fn through(points: &[(f64, f64)]) -> Line {
+        if let [(_, ns)] = points {
+            return Line { base: *ns, per_mb: 0.0 };
+        }
+        let mut sums = [0.0; 5];
+        for (x, y) in points {
+            let weight = 1.0 / (y * y).max(f64::MIN_POSITIVE);
+            for (sum, term) in sums.iter_mut().zip([1.0, *x, x * x, *y, x * y]) {
+                *sum += weight * term;
+            }
+        }
+        let [n, x, xx, y, xy] = sums;
+        let slope = (n * xy - x * y) / (n * xx - x * x);
+        let base = (y - slope * x) / n;
+        let (base, slope) = if base < 0.0 {
+            (0.0, xy / xx)
+        } else if slope < 0.0 {
+            (y / n, 0.0)
+        } else {
+            (base, slope)
+        };
+        Line { base, per_mb: slope * 1e6 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_found_and_is_never_negative() {
+        let exact: Vec<(f64, f64)> = [256.0, 4e3, 6e4].map(|x| (x, 400.0 + x * 0.5)).to_vec();
+        let line = Line::through(&exact);
+        assert!((line.base - 400.0).abs() < 1e-6 && (line.per_mb - 5e5).abs() < 1e-3, "{line:?}");
+        assert_eq!(Line::through(&[(0.0, 123.0)]), Line { base: 123.0, per_mb: 0.0 });
+        let below = Line::through(&[(100.0, 10.0), (1_000.0, 900.0)]);
+        assert!(below.base == 0.0 && below.per_mb > 0.0, "{below:?}");
+        let falling = Line::through(&[(100.0, 10.0), (1_000.0, 9.0)]);
+        assert!(falling.per_mb == 0.0 && (9.0..10.0).contains(&falling.base), "{falling:?}");
+    }
+
+    #[test]
+    fn the_longest_piece_does_not_drown_the_shortest() {
+        // 1 % of error at the longest is fifty times the shortest.
+        let points = [(256.0, 520.0), (4_096.0, 2_448.0), (1e6, 505_500.0)];
+        let line = Line::through(&points);
+        assert!((380.0..420.0).contains(&line.base), "{line:?}");
+    }
+}

@@ -1,0 +1,43 @@
+//! Where and when a calibration was measured.
+
+use std::fmt;
+
+use serde::Serialize;
+
+/// The toolchain of this build. The file is a symlink inside the crate, so that the crate can be packaged.
+const TOOLCHAIN: &str = include_str!("../rust-toolchain.toml");
+
+#[derive(Serialize)]
+pub(super) struct Environment {
+    pub cpu: String,
+    pub cores: usize,
+    pub rustc: String,
+    pub date: String,
+    /// The one-minute load average before the measurement.
+    pub load: String,
+}
+
+impl Environment {
+    pub fn detect(date: String) -> Environment {
+        let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+        let cpu = read("/proc/cpuinfo");
+        let cpu = cpu.lines().find_map(|l| l.strip_prefix("model name")?.split_once(':'));
+        let cpu = cpu.map_or("an unknown processor", |(_, model)| model.trim()).to_string();
+        let channel = TOOLCHAIN.lines().find_map(|l| l.strip_prefix("channel = "));
+        let load = read("/proc/loadavg");
+        Environment {
+            cpu,
+            cores: std::thread::available_parallelism().map_or(1, usize::from),
+            rustc: channel.unwrap_or_default().trim_matches('"').to_string(),
+            date,
+            load: load.split(' ').next().unwrap_or("?").to_string(),
+        }
+    }
+}
+
+impl fmt::Display for Environment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Environment { cpu, cores, rustc, date, .. } = self;
+        write!(f, "{date} on {cpu}, {cores} cores, rustc {rustc}")
+    }
+}

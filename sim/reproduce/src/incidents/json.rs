@@ -1,0 +1,59 @@
+//! Incidents as JSON, one object per line.
+
+use serde::Serialize;
+
+use super::query::{Entry, Matches};
+
+#[derive(Serialize)]
+struct Line<'a> {
+    name: &'a str,
+    symptom: &'a str,
+    system: &'a str,
+    source: &'a str,
+    reported: &'a str,
+    lasted: Option<&'a str>,
+    remedy: &'a str,
+    differs: &'a str,
+    symptoms: &'a [String],
+    cure: &'a str,
+    /// The run and its cure, as [`kernel::outcome::Outcome::json`] serializes them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    run: Option<serde_json::Value>,
+    /// Why the incident could not be run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_run: Option<&'a str>,
+    /// The symptoms that the user's metrics confirm.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    alike: Option<&'a [String]>,
+    /// The symptoms that the user's metrics contradict.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unlike: Option<&'a [String]>,
+}
+
+/// The output of `incidents --format json`.
+pub fn json(matches: &Matches) -> String {
+    matches.entries.iter().map(line).collect()
+}
+
+fn line(entry: &Entry) -> String {
+    let Entry { incident, similarity, runs } = entry;
+    let report = &incident.report;
+    let pair = runs.as_ref().and_then(|runs| runs.as_ref().ok());
+    let error = runs.as_ref().and_then(|runs| runs.as_ref().err());
+    kernel::json::line(&Line {
+        name: &incident.name,
+        symptom: &report.symptom.0,
+        system: &report.system.0,
+        source: &report.source.0,
+        reported: &report.reported.0,
+        lasted: Some(report.lasted.0.as_str()).filter(|text| !text.is_empty()),
+        remedy: &report.remedy.0,
+        differs: &report.differs.0,
+        symptoms: &incident.symptoms,
+        cure: &incident.cure,
+        run: pair.map(|pair| pair.uncured.json(Some(&pair.cured))),
+        not_run: error.map(|error| error.text.as_str()),
+        alike: similarity.as_ref().map(|similarity| similarity.holds.as_slice()),
+        unlike: similarity.as_ref().map(|similarity| similarity.fails.as_slice()),
+    })
+}

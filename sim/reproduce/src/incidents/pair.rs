@@ -1,0 +1,58 @@
+//! Runs an incident's scenario and its cure under the same seed.
+
+use std::sync::Arc;
+
+use kernel::error::{Error, worst};
+use kernel::history::Trace;
+use kernel::library::Told;
+use kernel::outcome::Outcome;
+use kernel::run::{Options, run, show};
+use kernel::scenario::{Scenario, Symptom};
+use kernel::session::Session;
+
+pub(super) struct RunPair {
+    /// The scenario of the incident.
+    pub scenario: Arc<Scenario>,
+    pub uncured: Outcome,
+    pub cured: Outcome,
+}
+
+impl RunPair {
+    pub fn run(
+        session: &Session,
+        incident: &Told,
+        seed: u64,
+        trace: Trace,
+    ) -> Result<RunPair, Error> {
+        let outcome = |scenario, trace| {
+            let options = Options { trace, ..Options::seed(seed) };
+            run(scenario, session.registry, &options)
+                .map_err(|why| Error::unrun(&incident.name, why))
+        };
+        let scenario = session.scenario(&incident.name, &[])?;
+        let cure = session.scenario(&incident.cure, &[])?;
+        let uncured = outcome(&scenario, trace)?;
+        let cured = outcome(&cure, Trace::Off)?;
+        Ok(RunPair { scenario, uncured, cured })
+    }
+
+    pub fn exit_code(&self) -> i32 {
+        worst([self.uncured.exit_code(), self.cured.exit_code()])
+    }
+
+    /// The value of each of the incident's symptoms in one of the two runs, and the verdict if that run failed.
+    pub fn measured(&self, outcome: &Outcome) -> Vec<String> {
+        let one = |(_, symptom): &(String, Symptom)| match symptom {
+            Symptom::Measured { name, .. } => {
+                format!("{name} {}", outcome.measure(name).map_or("-".to_string(), show))
+            }
+            Symptom::Violates(check) => {
+                let violated = outcome.violations.iter().any(|v| v.check == *check);
+                format!("{check} {}", if violated { "violated" } else { "holds" })
+            }
+        };
+        let symptoms = self.scenario.shows.iter().flat_map(|shows| &shows.symptoms);
+        let verdict = outcome.failed().then(|| format!("({})", outcome.verdict.word()));
+        symptoms.map(one).chain(verdict).collect()
+    }
+}

@@ -1,0 +1,101 @@
+//! Incidents as terminal text: a list grouped by symptom, or the page of one incident.
+
+use host::text::quoted;
+use kernel::library::Told;
+use kernel::outcome::Outcome;
+use kernel::scenario::Incident;
+use kernel::session::Session;
+use report::run::page::{Figures, Page};
+use report::table::{row, table, wrapped};
+use report::terminal::Paint;
+
+use super::observed::Similarity;
+use super::pair::RunPair;
+use super::query::{Entry, Matches};
+
+/// The widths of the list's columns, in characters: reported, ours, cure.
+const WIDTHS: [usize; 3] = [50, 32, 34];
+/// The width of a page, in characters.
+const WIDTH: usize = 110;
+
+/// The output of `incidents`.
+pub fn text(session: &Session, matches: &Matches, paint: Paint) -> String {
+    match &matches.entries[..] {
+        [entry] if matches.by_name => page(session, entry, paint),
+        entries => list(entries, session.registry.program(), paint),
+    }
+}
+
+/// The columns of an entry: reported, ours, cure.
+fn cells(entry: &Entry) -> Vec<String> {
+    let Told { name, report, symptoms, .. } = &entry.incident;
+    let reported =
+        vec![name.clone(), format!("{}: {}", report.system.0, reported_with_duration(report))];
+    let mut ours = symptoms.clone();
+    let mut cure = vec![report.remedy.0.clone()];
+    match &entry.runs {
+        Some(Ok(pair)) => {
+            ours = pair.measured(&pair.uncured);
+            cure.extend(pair.measured(&pair.cured).iter().map(|text| format!("-> {text}")));
+        }
+        Some(Err(_)) => ours.push("(not run: its page says why)".to_string()),
+        None => {}
+    }
+    if let Some(Similarity { holds, fails, .. }) = &entry.similarity {
+        ours.extend(holds.iter().map(|text| format!("yours: {text}")));
+        ours.extend(fails.iter().map(|text| format!("not yours: {text}")));
+    }
+    let cell = |(texts, width): (Vec<String>, usize)| {
+        let lines = texts.iter().map(|text| wrapped(text, 0, width)).collect::<String>();
+        lines.lines().map(|line| format!("{line:width$}\n")).collect()
+    };
+    [reported, ours, cure].into_iter().zip(WIDTHS).map(cell).collect()
+}
+
+/// What was reported, with its duration if that is known.
+fn reported_with_duration(report: &Incident) -> String {
+    match report.lasted.0.as_str() {
+        "" => report.reported.0.clone(),
+        lasted => format!("{} ({lasted})", report.reported.0),
+    }
+}
+
+fn list(entries: &[Entry], program: &str, paint: Paint) -> String {
+    let Some(first) = entries.first() else { return "no incident is like that\n".to_string() };
+    let mut text = String::new();
+    for group in entries.chunk_by(|a, b| a.incident.report.symptom == b.incident.report.symptom) {
+        text.push_str(&format!("{}\n", paint.bold(&group[0].incident.report.symptom.0)));
+        let rows = [row(["reported", "ours", "cure"])].into_iter().chain(group.iter().map(cells));
+        text.push_str(&table(rows.collect(), 2, None));
+    }
+    let count = entries.len();
+    let name = quoted(&first.incident.name);
+    text + &format!(
+        "{count} listed. One of them, with its source and its story: {program} incidents {name}\n"
+    )
+}
+
+/// What the published report says, followed by the report of the run.
+fn page(session: &Session, entry: &Entry, paint: Paint) -> String {
+    let incident = &entry.incident;
+    let pair = entry.runs.as_ref().and_then(|runs| runs.as_ref().ok());
+    let report = &incident.report;
+    let measured = |of: fn(&RunPair) -> &Outcome| {
+        pair.map_or("not run".to_string(), |pair| pair.measured(of(pair)).join(", "))
+    };
+    let lines = [
+        ("system", report.system.0.clone()),
+        ("source", report.source.0.clone()),
+        ("reported", reported_with_duration(report)),
+        ("ours", measured(|pair| &pair.uncured)),
+        ("their cure", report.remedy.0.clone()),
+        ("ours, cured", format!("{} ({})", measured(|pair| &pair.cured), incident.cure)),
+        ("we differ", report.differs.0.clone()),
+    ];
+    let rows =
+        lines.iter().map(|(name, text)| row([name, wrapped(text, 0, WIDTH - 15).trim_end()]));
+    let head = format!("{}\n\n{}\n", paint.bold(&report.symptom.0), table(rows.collect(), 2, None));
+    let Some(pair) = pair else { return head };
+    let page = Page::new(session, &incident.name, &pair.scenario, &pair.uncured);
+    head + &Page { cure: Some(&pair.cured), figures: Figures::Asked, ..page }.render()
+}

@@ -1,0 +1,165 @@
+//! Scores a row of a published report against simulated runs.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use kernel::claims::accept::{Spread, Verdict, in_order, judged};
+use kernel::claims::audit::rests_on;
+use kernel::claims::figure::{Figure, Printed};
+use kernel::claims::{Row, Simulated};
+use kernel::error::Error;
+use kernel::run::{TAX_MAX_PPM, tax};
+use kernel::scenario::Scenario;
+use kernel::sweep::batch::{Measured, Runs};
+
+pub(crate) type RunsByScenario = BTreeMap<String, Arc<Runs>>;
+
+/// Scored rows and the runs behind them.
+pub(crate) struct Scores {
+    pub batch: RunsByScenario,
+    /// In the order of their reports.
+    pub rows: Vec<ScoredRow>,
+    /// The worst exit code of all runs.
+    pub exit_code: i32,
+}
+
+/// The simulated counterpart of a published figure.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum SimulatedValue {
+    /// A metric over all seeds, and its unit.
+    Spread(Spread, String),
+    /// The medians of the metrics in an order, and their unit.
+    Medians(Vec<f64>, String),
+    /// The effective value of a setting.
+    Setting(String),
+    /// Some seeds lack the metric: how many have it, and how many ran.
+    Missing(usize, usize),
+}
+
+/// A row of a report with its simulated value and verdict.
+pub(crate) struct ScoredRow {
+    /// The scenario that claims the row.
+    pub scenario: Arc<Scenario>,
+    pub row: Row,
+    pub simulated: SimulatedValue,
+    pub verdict: Verdict,
+    /// The profile constants on which the row depends.
+    pub constants: Vec<String>,
+}
+
+impl ScoredRow {
+    /// Scores a row by the runs of its scenario and of the scenarios that it names.
+    pub fn new(
+        scenario: &Arc<Scenario>,
+        row: &Row,
+        batch: &RunsByScenario,
+        seeds: &Range<u64>,
+    ) -> Result<ScoredRow, Error> {
+        let (simulated, mut verdict) = score(scenario, row, batch, seeds)?;
+        if batch.get(&scenario.name).is_some_and(|runs| tax_ppm(runs) > TAX_MAX_PPM) {
+            verdict = Verdict::Nothing;
+        }
+        let charged = batch.get(&scenario.name).map(|runs| runs.charged()).unwrap_or_default();
+        let constants = rests_on(scenario, row, &charged).into_iter().map(|c| c.name.clone());
+        let scenario = scenario.clone();
+        let row = row.clone();
+        let constants = constants.collect();
+        Ok(ScoredRow { scenario, row, simulated, verdict, constants })
+    }
+
+    /// The simulated value and its p5..p95 interval, in the format of the published figure.
+    pub fn formatted(&self) -> (String, String) {
+        match (&self.simulated, &self.row.simulated) {
+            (SimulatedValue::Spread(spread, _), Simulated::Measure(_, printed)) => {
+                let show = |value| printed.model().show(value);
+                (show(spread.p50), format!("{}..{}", show(spread.p5), show(spread.p95)))
+            }
+            (SimulatedValue::Medians(medians, _), Simulated::Order(_, Printed::Order(figures))) => {
+                let show = |(f, m): (&Figure, &f64)| f.show(*m);
+                let all: Vec<String> = figures.iter().zip(medians).map(show).collect();
+                (all.join(" -> "), "-".to_string())
+            }
+            (SimulatedValue::Setting(value), _) => (value.clone(), "-".to_string()),
+            (SimulatedValue::Missing(some, all), _) => {
+                (format!("in {some} of {all} seeds"), "-".to_string())
+            }
+            _ => ("-".to_string(), "-".to_string()),
+        }
+    }
+
+    /// The row as one number: its median or, for an order, the last median divided by the first.
+    pub fn number(&self) -> Option<f64> {
+        match &self.simulated {
+            SimulatedValue::Spread(spread, _) => Some(spread.p50),
+            SimulatedValue::Medians(medians, _) => Some(medians.last()? / medians.first()?),
+            _ => None,
+        }
+    }
+}
+
+/// The largest share of virtual time that polls took in a run, in parts per million.
+pub(super) fn tax_ppm(runs: &Runs) -> u64 {
+    runs.lines.values().map(|run| tax(run.polls, run.virtual_ns)).max().unwrap_or_default()
+}
+
+fn score(
+    scenario: &Scenario,
+    row: &Row,
+    batch: &RunsByScenario,
+    seeds: &Range<u64>,
+) -> Result<(SimulatedValue, Verdict), Error> {
+    let measured = |of: &str, name: &str, figure: &Figure| {
+        let runs = batch.get(of).cloned().unwrap_or_default();
+        let measured = runs.measure(name, seeds);
+        if let Measured::All(_, unit) = &measured
+            && !figure.dimension.fits(unit)
+        {
+            let place = &row.place;
+            let value = &row.value;
+            let text =
+                format!("{place}: claim.value: `{value}` is not in the unit of `{name}`: {unit}");
+            return Err(Error::data(text));
+        }
+        Ok(measured)
+    };
+    match &row.simulated {
+        Simulated::Setting(key) => {
+            let value = scenario.effective.iter().find(|e| e.key == *key).map(|e| e.value.clone());
+            Ok((SimulatedValue::Setting(value.unwrap_or_default()), Verdict::Nothing))
+        }
+        Simulated::Measure(name, printed) => {
+            match measured(&scenario.name, name, printed.model())? {
+                Measured::Some(some, all) => {
+                    Ok((SimulatedValue::Missing(some, all), Verdict::Nothing))
+                }
+                Measured::All(spread, unit) => {
+                    let times = if row.sized { scenario.head.scale as f64 } else { 1.0 };
+                    let spread = spread.times(times);
+                    Ok((SimulatedValue::Spread(spread, unit), judged(printed, &spread)))
+                }
+            }
+        }
+        Simulated::Order(of, printed) => {
+            let mut spreads = Vec::new();
+            let mut in_unit = String::new();
+            for (other, name) in of {
+                let other = other.as_deref().unwrap_or(&scenario.name);
+                match measured(other, name, printed.model())? {
+                    Measured::Some(some, all) => {
+                        return Ok((SimulatedValue::Missing(some, all), Verdict::Nothing));
+                    }
+                    Measured::All(spread, unit) => {
+                        spreads.push(spread);
+                        in_unit = unit;
+                    }
+                }
+            }
+            let Printed::Order(figures) = printed else { unreachable!("read as an order") };
+            let printed: Vec<f64> = figures.iter().map(Figure::value).collect();
+            let verdict = in_order(&printed, &spreads);
+            let medians = spreads.iter().map(|spread| spread.p50).collect();
+            Ok((SimulatedValue::Medians(medians, in_unit), verdict))
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Selects the rows that scenarios claim of a report, and runs the scenarios that those rows need.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use kernel::claims::audit::{Siblings, audit, siblings};
+use kernel::claims::layout::named;
+use kernel::claims::{Row, Simulated};
+use kernel::error::{Error, join, worst};
+use kernel::scenario::Scenario;
+use kernel::session::{Session, known};
+use kernel::sweep::batch::Order;
+use report::interrupt::Interrupt;
+
+use super::score::{RunsByScenario, ScoredRow, Scores};
+use crate::batch::run_batch;
+
+/// The size at which a scaled-down scenario runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scale {
+    /// The size of the system that it models.
+    Full,
+    /// The size that its file states.
+    Model,
+}
+
+/// All audited scenarios, and the selected rows.
+pub(crate) struct Selection<'a> {
+    pub session: &'a Session,
+    /// Every scenario of the library, and the one that was given by path.
+    pub all: Vec<Arc<Scenario>>,
+    /// The path of a scenario that was given by path, by the scenario's name.
+    paths: BTreeMap<String, String>,
+    /// Overridden settings, by scenario.
+    pub sets: BTreeMap<String, Vec<(String, String)>>,
+    /// The selected rows, in the order of their reports.
+    pub rows: Vec<(Arc<Scenario>, Row)>,
+}
+
+impl Selection<'_> {
+    /// Loads every scenario, audits all claims, and selects the rows of a report or of a scenario.
+    pub fn new<'a>(
+        session: &'a Session,
+        subject: Option<&str>,
+        scale: Scale,
+    ) -> Result<Selection<'a>, Error> {
+        let names = session.library.scenario_names();
+        let mut all = Vec::new();
+        let mut sets = BTreeMap::new();
+        let mut load = |asked: &str| {
+            let scenario = session.scenario(asked, &[])?;
+            if scale == Scale::Model || scenario.head.scale == 1 {
+                return Ok::<_, Error>(scenario);
+            }
+            let full = vec![("scale".to_string(), "1".to_string())];
+            let scenario = session.scenario(asked, &full)?;
+            sets.insert(scenario.name.clone(), full);
+            Ok(scenario)
+        };
+        for name in &names {
+            all.push(load(name)?);
+        }
+        let mut paths = BTreeMap::new();
+        if let Some(path) = subject.filter(|subject| host::text::is_toml(subject)) {
+            let scenario = load(path)?;
+            all.retain(|s| s.name != scenario.name);
+            paths.insert(scenario.name.clone(), path.to_string());
+            all.push(scenario);
+        }
+        let reports = session.library.document_names();
+        let problems = audit(&all, &reports);
+        if !problems.is_empty() {
+            return Err(Error::data(join(&problems)));
+        }
+        let subject = subject.map(|subject| session.registry.report(subject).0);
+        let wanted =
+            subject.map(|subject| paths.iter().find(|p| p.1 == subject).map_or(subject, |p| p.0));
+        if let Some(word) = wanted.filter(|_| paths.is_empty()) {
+            let words = reports.iter().chain(&names).map(String::as_str);
+            known(word, words, "there is no report or scenario")?;
+        }
+        let is_wanted = |s: &Scenario, row: &Row| {
+            wanted.is_none_or(|word| row.report == word || s.name == word)
+        };
+        let mut rows = Vec::new();
+        for scenario in &all {
+            let here = scenario.claims.rows.iter().filter(|row| is_wanted(scenario, row));
+            rows.extend(here.map(|row| (scenario.clone(), row.clone())));
+        }
+        if rows.is_empty() {
+            let of = wanted.map_or(String::new(), |word| format!(" of `{word}`"));
+            return Err(Error::usage(format!("no scenario claims a row{of}")));
+        }
+        let mut places: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for name in &reports {
+            let (_, text) = session.library.document(name)?;
+            places.insert(name.clone(), named(&text).map(str::to_string).collect());
+        }
+        rows.sort_by_cached_key(|(_, row)| {
+            let place = places.get(&row.report).and_then(|p| p.iter().position(|r| *r == row.row));
+            (row.document.clone(), place.unwrap_or(usize::MAX))
+        });
+        Ok(Selection { session, all, paths, sets, rows })
+    }
+
+    /// The scenarios that the rows need, by name.
+    pub fn scenarios(&self) -> BTreeMap<String, &Arc<Scenario>> {
+        let mut names = BTreeSet::new();
+        for (scenario, row) in &self.rows {
+            match &row.simulated {
+                Simulated::Order(of, _) => {
+                    let name = |(s, _): &(Option<String>, String)| s.clone();
+                    names.extend(of.iter().map(|o| name(o).unwrap_or(scenario.name.clone())));
+                }
+                _ => {
+                    names.insert(scenario.name.clone());
+                }
+            }
+        }
+        let find = |name: String| {
+            let scenario = self.all.iter().find(|s| s.name == name).expect("audited");
+            (name, scenario)
+        };
+        names.into_iter().map(find).collect()
+    }
+
+    /// The name or path by which a scenario is loaded.
+    pub fn locator<'a>(&'a self, name: &'a str) -> &'a str {
+        self.paths.get(name).map_or(name, String::as_str)
+    }
+
+    /// Runs the scenarios and scores the rows. A scenario that rows of other scenarios name runs as many seeds
+    /// as the longest of them. Returns `None` if interrupted.
+    pub fn run(
+        &self,
+        seeds: &dyn Fn(&Scenario) -> Range<u64>,
+        jobs: usize,
+        interrupt: &Interrupt,
+    ) -> Result<Option<Scores>, Error> {
+        let scenarios = self.scenarios();
+        let mut orders = Vec::new();
+        for (name, scenario) in &scenarios {
+            let naming = self.rows.iter().filter(|(s, row)| {
+                let Simulated::Order(of, _) = &row.simulated else { return s.name == *name };
+                s.name == *name || of.iter().any(|(other, _)| other.as_ref() == Some(name))
+            });
+            let ends = naming.map(|(s, _)| seeds(s).end);
+            let range = seeds(scenario).start..ends.max().unwrap_or_default();
+            let sets = self.sets.get(name).cloned().unwrap_or_default();
+            orders.push(Order::new(self.session, self.locator(name), sets, range)?);
+        }
+        let name = if self.paths.is_empty() { "reproduce" } else { "reproduce a file" };
+        let Some(all) = run_batch(self.session, name, &orders, jobs, interrupt)? else {
+            return Ok(None);
+        };
+        let exit_code =
+            worst(orders.iter().zip(&all).map(|(o, runs)| runs.tally.exit_code(&o.scenario)));
+        let names = orders.iter().map(|o| o.scenario.name.clone());
+        let batch: RunsByScenario = names.zip(all.into_iter().map(Arc::new)).collect();
+        let mut rows = Vec::new();
+        for (scenario, row) in &self.rows {
+            rows.push(ScoredRow::new(scenario, row, &batch, &seeds(scenario))?);
+        }
+        Ok(Some(Scores { batch, rows, exit_code }))
+    }
+
+    /// The pairs of siblings that include a scenario of the selected rows.
+    pub fn siblings(&self) -> Vec<Siblings<'_>> {
+        let names: BTreeSet<&str> = self.rows.iter().map(|(s, _)| s.name.as_str()).collect();
+        let mut pairs = siblings(&self.all);
+        pairs.retain(|p| {
+            names.contains(p.ill.name.as_str()) || names.contains(p.other.name.as_str())
+        });
+        pairs
+    }
+}

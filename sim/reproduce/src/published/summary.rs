@@ -1,0 +1,133 @@
+//! The text and table rows that the terminal output and the Markdown page of a report share.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kernel::claims::Role;
+use kernel::claims::accept::Verdict;
+use kernel::claims::audit::Siblings;
+use kernel::claims::layout::{Layout, filled};
+use kernel::run::TAX_MAX_PPM;
+use kernel::sweep::batch::Runs;
+use report::run::page::percent;
+use report::table::{row, short};
+use report::text::grouped;
+
+use super::score::{RunsByScenario, ScoredRow, tax_ppm};
+
+/// Counts the predictions and how many of them are inside; a second line counts the other rows.
+pub(crate) fn totals(rows: &[&ScoredRow]) -> String {
+    let of = |role: Role| rows.iter().filter(move |r| r.row.role == role);
+    let good = |role: Role| of(role).filter(|r| r.verdict.is_good()).count();
+    let close = |role: Role| match of(role).filter(|r| r.verdict == Verdict::Close).count() {
+        0 => String::new(),
+        some => format!(", {some} close"),
+    };
+    // Constants of different profiles are distinct, even if they have the same name.
+    let mut fitted = BTreeSet::new();
+    for scored in of(Role::Fitted) {
+        fitted.extend(scored.constants.iter().map(|c| (&scored.scenario.head.profile.0, c)));
+    }
+    let orders = of(Role::Predicted).filter(|r| r.verdict == Verdict::OrderHolds).count();
+    let mut text = format!(
+        "{} rows, {} constants fitted on {} rows, {} predicted, {} inside ({orders} of them orders that \
+         hold){}\n",
+        rows.len(),
+        fitted.len(),
+        of(Role::Fitted).count(),
+        of(Role::Predicted).count(),
+        good(Role::Predicted),
+        close(Role::Predicted)
+    );
+    let others = [Role::Fitted, Role::Charged, Role::Contradicted];
+    let mut parts: Vec<String> = Vec::new();
+    for role in others.into_iter().filter(|role| of(*role).count() > 0) {
+        parts.push(format!(
+            "{} {} ({} inside{})",
+            of(role).count(),
+            role.word(),
+            good(role),
+            close(role)
+        ));
+    }
+    match of(Role::Input).count() {
+        0 => {}
+        inputs => parts.push(format!("{inputs} input")),
+    }
+    if !parts.is_empty() {
+        text.push_str(&format!("not counted as predictions: {}\n", parts.join(", ")));
+    }
+    text
+}
+
+/// One table row for each key in which two siblings differ: both names, the key and the change.
+pub(crate) fn sibling_rows(pairs: &[Siblings<'_>]) -> Vec<Vec<String>> {
+    let mut rows = Vec::new();
+    for pair in pairs {
+        for difference in &pair.differences {
+            let value = |v: &Option<String>| short(v.as_deref().unwrap_or("-"), 40);
+            let change = format!("{} -> {}", value(&difference.here), value(&difference.there));
+            rows.push(row([&pair.ill.name, &pair.other.name, &difference.key, &change]));
+        }
+        if pair.differences.is_empty() {
+            rows.push(row([&pair.ill.name, &pair.other.name, "-", "nothing differs"]));
+        }
+    }
+    rows
+}
+
+/// One table row for each scenario: its seeds, its failures and the share of virtual time spent in polls.
+pub(crate) fn run_rows(batch: &RunsByScenario) -> Vec<Vec<String>> {
+    let line = |(name, runs): (&String, &Arc<Runs>)| {
+        let seeds = match (runs.lines.keys().next(), runs.lines.keys().last()) {
+            (Some(first), Some(last)) => format!("seeds {first}..{}", last + 1),
+            _ => "no seed".to_string(),
+        };
+        let failed = match runs.tally.failed {
+            0 => "no check failed".to_string(),
+            failed => format!("{} failed", grouped(failed)),
+        };
+        let shown = runs.tally.shown;
+        let seeds_run = runs.tally.seeds;
+        let failed = match shown {
+            0 => failed,
+            shown if shown == seeds_run => failed,
+            shown => format!("{failed}; shown by {shown} of {seeds_run} seeds"),
+        };
+        let taxed = match tax_ppm(runs) {
+            ppm if ppm > TAX_MAX_PPM => format!("polls took {}: no claim", percent(ppm)),
+            ppm => format!("polls took {}", percent(ppm)),
+        };
+        row([name, &seeds, &failed, &taxed])
+    };
+    batch.iter().map(line).collect()
+}
+
+/// The report's explanations, each as its subject, the report's reason and what holds in simulation.
+pub(crate) fn explanations(layout: &Layout, rows: &[ScoredRow]) -> Vec<[String; 3]> {
+    let all = layout.explanations.iter();
+    all.map(|e| [&e.of, &e.document, &e.holds].map(|text| fill(text, rows))).collect()
+}
+
+/// Replaces each `{ROW}` in a text of a layout with that row's [`comparison`].
+pub(crate) fn fill(text: &str, rows: &[ScoredRow]) -> String {
+    filled(text, |name: &str| {
+        rows.iter().find(|scored| scored.row.row == name).map(comparison).unwrap_or_default()
+    })
+}
+
+/// The published and the simulated value, for example `353 -> 361.2 (inside)`.
+fn comparison(scored: &ScoredRow) -> String {
+    let (simulated, _) = scored.formatted();
+    let word = match (scored.row.role, scored.verdict) {
+        (Role::Predicted, verdict) => verdict.word().to_string(),
+        (role, Verdict::Nothing) => role.word().to_string(),
+        (role, verdict) => format!("{}, {}", role.word(), verdict.word()),
+    };
+    let published = &scored.row.value;
+    if published.contains("->") {
+        format!("[{published}] -> [{simulated}] ({word})")
+    } else {
+        format!("{published} -> {simulated} ({word})")
+    }
+}

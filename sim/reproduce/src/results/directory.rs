@@ -1,0 +1,116 @@
+//! Writes generated files to `results/`, or compares them with the files that are there.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs, io};
+
+use kernel::error::Error;
+use kernel::files::write_atomically;
+use kernel::session::Session;
+
+use super::diff::diff;
+
+/// A file that was not up to date. Its name is relative to `results/`.
+#[derive(Debug)]
+pub enum Change<'a> {
+    /// The file was rewritten.
+    Written {
+        /// The file's name.
+        file: &'a str,
+    },
+    /// A check found other contents than it generated.
+    Differs {
+        /// The file's name.
+        file: &'a str,
+        /// The diff from the stored to the generated text.
+        diff: &'a str,
+    },
+    /// The page of a long study was generated from other inputs.
+    Stale {
+        /// The file's name.
+        file: &'a str,
+        /// The hash of the current inputs.
+        inputs: &'a str,
+        /// How to regenerate the page.
+        hint: &'a str,
+    },
+}
+
+impl fmt::Display for Change<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Change::Written { file } => write!(f, "results/{file} written"),
+            Change::Differs { file, diff } => {
+                write!(f, "results/{file} differs (- committed, + generated)\n{diff}")
+            }
+            Change::Stale { file, inputs, hint } => {
+                write!(f, "results/{file} is of other inputs than {inputs}; {hint}")
+            }
+        }
+    }
+}
+
+/// The `results/` directory during an update or a check.
+pub(super) struct ResultsDir<'a> {
+    pub path: PathBuf,
+    /// Compare only, and write nothing.
+    pub check: bool,
+    /// How many files were not up to date.
+    pub differing: usize,
+    observer: &'a mut dyn FnMut(Change<'_>),
+}
+
+impl<'a> ResultsDir<'a> {
+    pub fn open(
+        session: &Session,
+        check: bool,
+        observer: &'a mut dyn FnMut(Change<'_>),
+    ) -> Result<ResultsDir<'a>, Error> {
+        let path = locate(session)?;
+        create(&path)?;
+        Ok(ResultsDir { path, check, differing: 0, observer })
+    }
+
+    /// Writes or compares a generated file.
+    pub fn put(&mut self, file: &str, text: &str) -> Result<(), Error> {
+        let path = self.path.join(file);
+        let before = match fs::read_to_string(&path) {
+            Ok(before) => before,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+            Err(error) => return Err(Error::io(&path, &error)),
+        };
+        let Some(diff) = diff(&before, text) else { return Ok(()) };
+        if self.check {
+            self.record(Change::Differs { file, diff: &diff });
+        } else {
+            write_atomically(&path, text)?;
+            self.record(Change::Written { file });
+        }
+        Ok(())
+    }
+
+    /// Counts a change and passes it to the observer.
+    pub fn record(&mut self, change: Change<'_>) {
+        self.differing += 1;
+        (self.observer)(change);
+    }
+}
+
+/// The path of the project's `results/`.
+pub(super) fn locate(session: &Session) -> Result<PathBuf, Error> {
+    session
+        .library
+        .results()
+        .ok_or_else(|| Error::usage("update-results works in the project's folder"))
+}
+
+pub(super) fn create(dir: &Path) -> Result<(), Error> {
+    fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))
+}
+
+/// The entries of `dir` that are not in `generated`.
+pub(super) fn orphans(dir: &Path, generated: &BTreeSet<String>) -> Result<BTreeSet<String>, Error> {
+    let entries = fs::read_dir(dir).map_err(|e| Error::io(dir, &e))?;
+    let files = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    Ok(files.filter(|file| !generated.contains(file)).collect())
+}

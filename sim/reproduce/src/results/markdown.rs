@@ -1,0 +1,24 @@
+//! Markdown tables.
+
+pub(super) fn markdown_table(heads: &[&str], rows: &[Vec<String>]) -> String {
+    let line = |cells: &mut dyn Iterator<Item = &str>| {
+        let cells: Vec<String> =
+            cells.map(|cell| cell.replace('|', "\\|").replace('\n', " ")).collect();
+        format!("| {} |\n", cells.join(" | "))
+    };
+    let mut text = line(&mut heads.iter().copied());
+    text.push_str(&line(&mut heads.iter().map(|_| "---")));
+    rows.iter().for_each(|row| text.push_str(&line(&mut row.iter().map(String::as_str))));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tables_are_markdown() {
+        let text = markdown_table(&["a", "b"], &[vec!["x|y".to_string(), "1\n2".to_string()]]);
+        assert_eq!(text, "| a | b |\n| --- | --- |\n| x\\|y | 1 2 |\n");
+    }
+}
