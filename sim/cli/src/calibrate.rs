@@ -3,9 +3,8 @@
 //! It writes a file only with `--out`, so results depend on the committed costs and not on the machine.
 
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use host::Wall;
+use kernel::date::today;
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::outcome::exit;
@@ -54,18 +53,6 @@ pub fn calibrate(session: &Session, args: &Args) -> Result<i32, Error> {
         err(&format!("written to {}\n", path.display()));
     }
     Ok(exit::OK)
-}
-
-/// The day of SOURCE_DATE_EPOCH, else this one.
-pub fn today() -> Result<String, String> {
-    let seconds = match std::env::var("SOURCE_DATE_EPOCH") {
-        Ok(text) => text.parse().map_err(|_| {
-            format!("SOURCE_DATE_EPOCH: `{text}` is not a number of seconds since 1970")
-        })?,
-        Err(_) => SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs()),
-    };
-    let (year, month, day) = Wall(u64::saturating_mul(seconds, 1_000_000_000)).date();
-    Ok(format!("{year:04}-{month:02}-{day:02}"))
 }
 
 /// Parses a date as YYYY-MM-DD.

@@ -25,6 +25,7 @@ pub mod branch;
 pub mod cause;
 pub mod changes;
 pub mod claims;
+pub mod date;
 pub mod error;
 pub mod files;
 pub mod hash;

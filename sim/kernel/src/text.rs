@@ -1,4 +1,4 @@
-//! Text helpers for diagnostics.
+//! Text helpers for diagnostics and generated files.
 
 /// The first `chars_max` characters of a text, and an ellipsis if it has more.
 pub fn clipped(text: &str, chars_max: usize) -> String {
@@ -19,4 +19,9 @@ pub fn grouped(n: u64) -> String {
         out.push(digit);
     }
     out
+}
+
+/// The text as a quoted TOML string, which is a JSON string except that DEL is escaped too.
+pub fn toml_string(text: &str) -> String {
+    serde_json::Value::from(text).to_string().replace('\u{7f}', "\\u007f")
 }

@@ -13,6 +13,7 @@ use kernel::profile::{Hardware, Profile};
 
 use kernel::error::{Error, join};
 use kernel::session::Session;
+use kernel::text::toml_string;
 
 /// One constant as its file has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,22 +136,17 @@ impl Constants {
     pub fn text(&self, head: &str) -> String {
         let mut out: String = head.lines().map(|line| format!("# {line}\n")).collect();
         for Constant { name, value, about, origin, fitted_on } in &self.all {
-            let rows: Vec<String> = fitted_on.iter().map(|row| toml_text(row)).collect();
+            let rows: Vec<String> = fitted_on.iter().map(|row| toml_string(row)).collect();
             out += &format!(
                 "\n[{name}]\nvalue = {}\nabout = {}\norigin = {}\nfitted_on = [{}]\n",
-                toml_text(value),
-                toml_text(about),
-                toml_text(origin),
+                toml_string(value),
+                toml_string(about),
+                toml_string(origin),
                 rows.join(", ")
             );
         }
         out
     }
-}
-
-/// A text as TOML has it: as JSON does, but for one character.
-pub fn toml_text(text: &str) -> String {
-    serde_json::Value::from(text).to_string().replace('\u{7f}', "\\u007f")
 }
 
 #[cfg(test)]

@@ -19,9 +19,9 @@ use host::unit::{Rate, Size, nanos, show, show_quantiles, show_rate, show_size};
 use super::disk::{self, Log, Scratch};
 use super::link::Link;
 use super::samples::{Samples, rounded};
-use crate::calibrate::today;
 use crate::machine::constants::Constants;
 use crate::machine::shape::HALF;
+use kernel::date::today;
 use kernel::error::Error;
 use report::progress::Progress;
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 use host::settings::nearest;
 
 use super::{Args, Journal, Speaks};
-use crate::machine::constants::toml_text;
 use host::text::quoted;
 use kernel::error::Error;
+use kernel::text::toml_string;
 
 const DEFAULT: &str = include_str!("default.toml");
 /// The comments in `default.toml` that start all of its faults, and those that need several hosts.
@@ -67,7 +67,7 @@ impl Args {
         let faults = end.and_then(|end| DEFAULT.split_once(end)).map_or(DEFAULT, |(kept, _)| kept);
         Ok(format!(
             "title = {}\nduration = \"{duration}\"\n{}\n\n{}\n{}\n{}",
-            toml_text(&format!("{} in the stock storm", self.name())),
+            toml_string(&format!("{} in the stock storm", self.name())),
             faults.replace("{duration}", &duration).trim_end(),
             self.cluster(),
             self.workload()?,
@@ -99,7 +99,7 @@ impl Args {
     fn workload(&self) -> Result<String, Error> {
         let own = match &self.client {
             Some(client) => {
-                let run = toml_text(client);
+                let run = toml_string(client);
                 format!(
                     "kind = \"program\"\nrun = {run}\nthink = \"100ms..300ms\"\nwithin = \"20s\"\n"
                 )
@@ -149,5 +149,5 @@ impl Args {
 /// A line of TOML for each value that is not empty.
 fn assignments<const N: usize>(settings: [(&str, String); N]) -> String {
     let set = settings.iter().filter(|(_, value)| !value.is_empty());
-    set.map(|(key, value)| format!("{key} = {}\n", toml_text(value))).collect()
+    set.map(|(key, value)| format!("{key} = {}\n", toml_string(value))).collect()
 }

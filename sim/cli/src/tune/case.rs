@@ -7,10 +7,11 @@
 use std::time::Duration;
 
 use host::unit::{Size, show, show_size, show_span};
+use kernel::text::toml_string;
 
 use super::systems::{System, Timing};
 use super::trouble::Trouble;
-use crate::machine::constants::{Constants, toml_text};
+use crate::machine::constants::Constants;
 use crate::machine::load::{Clients, Load};
 use crate::machine::shape::{ALL, HALF};
 use crate::machine::{round_trip, sync};
@@ -179,14 +180,16 @@ impl Case {
                 (format!("Whether {trouble} brings an election"), keys)
             }
         };
-        let mut text = format!("title = {}\nprofile = \"machine.toml\"\n\n", toml_text(&title));
+        let mut text = format!("title = {}\nprofile = \"machine.toml\"\n\n", toml_string(&title));
         text += &self.load.tables(self.clients(), self.writes(test));
         let dial = (2 * round_trip(&self.machine.hardware, ALL)).as_millis().clamp(200, 60_000);
         text += &format!("dial_timeout = \"{dial}ms\"\n");
         text += &self.system.config_lines();
         if !fault.is_empty() {
             text += "\n[[fault]]\n";
-            text.extend(fault.iter().map(|(key, value)| format!("{key} = {}\n", toml_text(value))));
+            text.extend(
+                fault.iter().map(|(key, value)| format!("{key} = {}\n", toml_string(value))),
+            );
             text +=
                 if fault.iter().any(|(key, _)| *key == "on") { "" } else { "on = \"leader\"\n" };
             text += &format!("when = \"{when}\"\n");
