@@ -14,6 +14,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use host::unit::{Ratio, Size};
 
 use crate::merge::Merge;
+pub use kernel::changes::parse_setting as setting;
 use kernel::origin::Origin;
 use kernel::seeds::{Shard, shard};
 pub use kernel::seeds::{seed, seeds};
@@ -90,12 +91,6 @@ pub enum Command {
     /// One run for `verify`, in a process of its own.
     #[command(hide = true)]
     Witness(Witness),
-    /// One real run for `compare`.
-    #[command(hide = true)]
-    RealRun(crate::compare::RunArgs),
-    /// One member of such a run.
-    #[command(hide = true)]
-    RealMember(crate::compare::MemberArgs),
 }
 
 /// For whom the output is.
@@ -341,16 +336,6 @@ pub fn share(text: &str) -> Result<Ratio, String> {
 fn branches(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|n| (1..=10_000).contains(n));
     number.ok_or_else(|| format!("`{text}` is not a number of branches: 1 to 10000"))
-}
-
-/// Parses `KEY=VALUE`.
-pub fn setting(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => {
-            Ok((key.trim().to_string(), value.trim().to_string()))
-        }
-        _ => Err(format!("`{text}` is not KEY=VALUE; names go before `--set`")),
-    }
 }
 
 #[cfg(test)]

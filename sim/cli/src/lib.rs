@@ -58,7 +58,9 @@ use report::terminal;
 /// Runs the program with the words of this registry; the result is its exit code.
 pub fn main(registry: Registry) -> i32 {
     let session = Session::new(kernel::run::leak(registry)).with_notes(report::progress::note);
-    if let Some(served) = kernel::serve_if_worker(&session) {
+    let served =
+        kernel::serve_if_worker(&session).or_else(|| ::tune::compare::serve_if_child(&session));
+    if let Some(served) = served {
         return exit_code(served.map(|()| exit::OK));
     }
     let program = session.registry.program();
@@ -101,8 +103,6 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Error> {
         Command::Probe(args) => probe::probe(session, &args),
         Command::Tune(args) => tune::tune(session, &args),
         Command::Compare(args) => compare::compare(session, &args),
-        Command::RealRun(args) => compare::real_run(session, &args),
-        Command::RealMember(args) => compare::real_member(session, &args),
         Command::Calibrate(args) => calibrate::calibrate(session, &args),
         Command::Man(man) => {
             let command = Arguments::command().about(help::ABOUT).after_help(help::CODES);

@@ -1,39 +1,19 @@
-//! `probe`: a profile of one's own machines. It begins as a copy of another one; what is measured (`disk`,
-//! `link`, timers), read from the output of `fio` and `ping` (`foreign`) or typed takes the place of that
-//! one's constants, each with its origin. Measuring goes through the host interface, so a sync, a frame and a
-//! timer cost what they cost a node, the hand-over between its threads included.
-//!
-//! With `--format json` one object: `{measured: {name: {samples, p50, p99, p999, max, p99_ci}}, constants:
-//! {name: {value, origin}}, stands_out, profile}`, times in ms.
-//!
-//! Left out: memory, the drift of clocks, and what node code costs, which is `calibrate`'s.
-
-mod disk;
-mod foreign;
-mod link;
-mod page;
-pub mod samples;
-pub mod survey;
+//! `probe`: runs [`tune::probe`], and writes or prints the profile.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use host::unit::{Size, parse_size};
-use kernel::outcome::exit;
-
-use crate::args::Format;
-use crate::machine::constants::Constants;
-use crate::machine::load::{rate, time_within, value};
-use crate::machine::{MachineArgs, about};
 use kernel::error::Error;
 use kernel::files::{writable, write_atomically};
+use kernel::outcome::exit;
 use kernel::session::Session;
 use report::interrupt::Interrupt;
 use report::terminal::{Paint, err, out};
+use tune::probe::{Echo, Probe, ProbeConfig, remove_scratch_on};
 
-pub use disk::Scratch;
-pub use link::{Echo, free_addresses};
-use survey::{Plan, Survey};
+use crate::args::Format;
+use crate::machine::{MachineArgs, rate, time_within, value};
 
 /// `probe`.
 #[derive(Debug, clap::Args)]
@@ -88,7 +68,8 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Error> {
         return Ok(exit::OK);
     }
     let measures = args.dir.is_some() || !args.peers.is_empty();
-    if !measures && args.fio.is_none() && args.ping.is_none() && !args.machine.is_given() {
+    let machine = args.machine.spec();
+    if !measures && args.fio.is_none() && args.ping.is_none() && !machine.is_given() {
         return Err(Error::usage(
             "nothing to go by: name a folder or a --peer to measure, or give --fio, --ping, --rtt or --fsync",
         ));
@@ -97,18 +78,20 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Error> {
         return Err(Error::usage("--out: the name of a profile's file ends in .toml"));
     }
     args.out.as_deref().map_or(Ok(()), |path| writable(path, "toml"))?;
-    let base = Constants::load(session, args.machine.name())?;
-    let mut constants = args.machine.constants(session)?;
-    let mut notes = Vec::from_iter(args.machine.guessed());
-    if let Some(path) = &args.fio {
-        notes.push(foreign::take_fio(path, &mut constants)?);
-    }
-    if let Some(path) = &args.ping {
-        notes.push(foreign::take_ping(path, &mut constants)?);
-    }
-    let (survey, interrupted) =
-        if measures { measure(args, &mut constants)? } else { (Survey::default(), false) };
-    let profile = constants.text(&format!("A machine with {}.", about(&constants.hardware)));
+    let config = ProbeConfig {
+        machine,
+        fio: args.fio.clone(),
+        ping: args.ping.clone(),
+        dir: args.dir.clone(),
+        peers: args.peers.clone(),
+        time: args.time,
+        bytes: args.bytes,
+        value: args.value,
+        rate: args.rate,
+    };
+    let mut probe = Probe::new(session, config)?;
+    let interrupted = measures && measure(&mut probe, args)?;
+    let profile = probe.profile();
     let mut file = args.out.as_deref();
     if let Some(kept) = file.take_if(|path| interrupted && path.exists()) {
         err(&format!("{} stays as it was; the profile is printed\n", kept.display()));
@@ -118,37 +101,28 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Error> {
         write_atomically(path, &profile)?;
         err(&format!("profile written to {}{replaced}\n", path.display()));
     }
-    let page =
-        page::Page { args, file, survey: &survey, constants: &constants, base: &base, notes };
     let program = session.registry.program();
     match (args.format, file) {
-        (Format::Json, _) => out(&format!("{}\n", page.json(&profile))),
-        (Format::Human, Some(_)) => out(&page.layout(program).text(Paint::stdout())),
+        (Format::Json, _) => out(&probe.json()),
+        (Format::Human, Some(_)) => out(&probe.layout(program, file).text(Paint::stdout())),
         (Format::Human, None) => {
             out(&profile);
-            err(&format!("\n{}", page.layout(program).text(Paint::Off)));
+            err(&format!("\n{}", probe.layout(program, file).text(Paint::Off)));
         }
     }
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }
 
-/// Puts what it measures into a profile; also says whether a signal has cut that short.
-fn measure(args: &Args, constants: &mut Constants) -> Result<(Survey, bool), Error> {
-    let mut survey = Survey::default();
+/// Measures, and returns whether a signal cut that short.
+fn measure(probe: &mut Probe, args: &Args) -> Result<bool, Error> {
     let interrupt = Interrupt::listen()?;
-    let Args { time, bytes, value, rate, .. } = *args;
-    let within = |dir| Scratch::within(dir, (bytes, "--bytes"), &interrupt);
-    let scratch = args.dir.as_deref().map(within).transpose()?;
-    let plan =
-        Plan { scratch: scratch.as_ref(), writers: 1, peers: &args.peers, bytes, value, rate };
-    // An eighth of the time is for bandwidths.
-    survey.latencies(&plan, time * 7 / 8, interrupt.stop())?;
-    survey.bandwidths(&plan, time / 8, interrupt.stop())?;
-    survey.enter(&plan, constants)?;
-    drop(scratch);
+    if let Some(dir) = &args.dir {
+        remove_scratch_on(&interrupt, dir);
+    }
+    probe.measure(&|| interrupt.is_stopped())?;
     let interrupted = interrupt.came();
     if interrupted {
         err("interrupted; the profile has what was measured so far\n");
     }
-    Ok((survey, interrupted))
+    Ok(interrupted)
 }

@@ -143,9 +143,10 @@ fn config(session: &Session, args: &Args) -> Result<StudyConfig, Error> {
     spec.vary = args.vary.clone();
     spec.measures = args.measures.clone();
     spec.scenario = args.scenario.clone();
-    if args.machine.is_given() {
+    let machine = args.machine.spec();
+    if machine.is_given() {
         let scenario = spec.load(session)?.scenario;
-        spec.sets.splice(..0, args.machine.settings(session, &scenario)?);
+        spec.sets.splice(..0, machine.settings(session, &scenario)?);
     }
     config.seeds = args.seeds.clone();
     config.jobs = jobs(args.jobs);

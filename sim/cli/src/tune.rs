@@ -1,49 +1,24 @@
-//! `tune`: which heartbeat and election time-out hold on somebody's machines. Settings *hold* if neither the
-//! machine's own tails nor any of some troubles (`trouble`) cost the leader in any seed; of those that hold,
-//! the ones with the shortest time without a leader after a crash are recommended. A case becomes ordinary
-//! scenarios and studies in a folder (`case`, `trial`), `search` decides which cells they have, and `page`
-//! speaks in the words of one of the `systems`.
-//!
-//! It goes in rounds of more and more seeds, until its time is over; the last whole round is the answer. That
-//! depends on its seeds alone, which the page names. Runs are kept, so typed again it gets further.
-//!
-//! Left out: snapshots and all else that a node does besides writing; `study --vary` asks about those.
-
-mod case;
-mod page;
-mod search;
-pub mod systems;
-mod trial;
-mod trouble;
+//! `tune`: runs [`tune::timeouts`], and prints the settings that it recommends.
 
 use std::ops::Range;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
+use std::time::Duration;
 
-use kernel::outcome::exit;
-
-use crate::args::{Format, seeds, setting};
-use crate::machine::MachineArgs;
-use crate::machine::load::{Load, has_node, time_within};
+use host::text::quoted;
 use kernel::error::Error;
 use kernel::files::writable;
-use kernel::hash::short_hash;
-use kernel::result_store::lock;
+use kernel::outcome::exit;
+use kernel::parallel::jobs;
 use kernel::session::Session;
 use report::interrupt::Interrupt;
-use report::progress::{Progress, meanwhile};
 use report::terminal::{Paint, err, out};
+use tune::systems::{self, System};
+use tune::timeouts::{Trouble, TuneConfig, Tuner};
 
-use case::Case;
-use page::Page;
-use search::Answer;
-use systems::{System, Timing};
-use trial::{Bench, Halt};
-use trouble::Trouble;
+use crate::args::{Format, seeds, setting};
+use crate::machine::{LoadArgs, MachineArgs, time_within};
 
-/// Seeds of each round.
-const ROUNDS: [u64; 4] = [8, 32, 64, 100];
+const INTERRUPTED: &str = "interrupted; type it again to go on\n";
 
 /// `tune`.
 #[derive(Debug, clap::Args)]
@@ -52,7 +27,7 @@ pub struct Args {
     #[command(flatten)]
     pub machine: MachineArgs,
     #[command(flatten)]
-    pub load: Load,
+    pub load: LoadArgs,
     /// In whose settings to speak: store (ours), etcd, consul, nomad, kraft, tikv.
     #[arg(long = "for", value_name = "SYSTEM", default_value = "store", value_parser = systems::named)]
     pub system: &'static System,
@@ -83,89 +58,38 @@ pub struct Args {
     pub format: Format,
 }
 
-/// Searches, and prints what it came to.
+/// Searches, and prints the result.
 pub fn tune(session: &Session, args: &Args) -> Result<i32, Error> {
-    has_node(session)?;
     args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
-    let today = args.system.today(&args.now)?;
-    let machine = args.machine.constants(session)?;
-    let case =
-        Case { system: args.system, machine, load: args.load, survive: args.survive.clone() };
-    case.check().map_err(Error::usage)?;
-    if args.seeds.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
-        return Err(Error::usage("--seeds: 100000 at most"));
-    }
-    // Today's settings are one more cell: runs that were kept under others still count.
-    let files = short_hash(format!("{:?}", case.files()).as_bytes());
-    let name = format!("{}-{}", args.system.word, &files[..8]);
-    let dir = args.out.clone().unwrap_or_else(|| session.state("tune")).join(name);
-    std::fs::create_dir_all(&dir).map_err(|why| Error::io(&dir, &why))?;
-    let _alone = lock(&dir)?;
+    let config = TuneConfig {
+        machine: args.machine.spec(),
+        load: args.load.into(),
+        system: args.system,
+        now: args.now.clone(),
+        survive: args.survive.clone(),
+        time: args.time,
+        seeds: args.seeds.clone(),
+        jobs: jobs(args.jobs),
+        directory: args.out.clone(),
+    };
+    let tuner = Tuner::new(session, config)?;
     let interrupt = Interrupt::listen()?;
-    interrupt.farewell("interrupted; type it again to go on\n");
-    err(&format!("{}\n", args.machine.about(&case.machine.hardware)));
-    let latest = refine(session, args, (&case, today), &dir, &interrupt)?;
+    interrupt.farewell(INTERRUPTED);
+    let result = tuner.run(&|| interrupt.is_stopped())?;
     let interrupted = interrupt.came();
     if interrupted {
-        err("interrupted; type it again to go on\n");
+        err(INTERRUPTED);
     }
-    let Some(answer) = &latest else { return Ok(exit::INTERRUPTED) };
-    let page = Page { args, case: &case, answer, dir: &dir, program: session.registry.program() };
+    let Some(result) = result else { return Ok(exit::INTERRUPTED) };
+    let typed: Vec<String> =
+        std::env::args_os().skip(1).map(|word| quoted(&word.to_string_lossy())).collect();
+    let layout = result.layout(&typed.join(" "));
     if let Some(path) = &args.report {
-        page.layout().write(path)?;
+        layout.write(path)?;
     }
     out(&match args.format {
-        Format::Human => page.layout().text(Paint::stdout()),
-        Format::Json => format!("{}\n", page.json()),
+        Format::Human => layout.text(Paint::stdout()),
+        Format::Json => result.json(),
     });
-    Ok(match answer.best() {
-        _ if interrupted => exit::INTERRUPTED,
-        Some(_) => exit::OK,
-        None => exit::NOT_SHOWN,
-    })
-}
-
-/// Round after round; the answer of the last one that came to its end.
-fn refine(
-    session: &Session,
-    args: &Args,
-    (case, today): (&Case, Timing),
-    dir: &Path,
-    interrupt: &Interrupt,
-) -> Result<Option<Answer>, Error> {
-    let rounds =
-        args.seeds.clone().map_or_else(|| ROUNDS.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
-    let begun = Instant::now();
-    let stop = AtomicBool::new(false);
-    let mut latest = None;
-    let mut progress =
-        Progress::new("tune", if args.seeds.is_some() { 0 } else { args.time.as_secs() });
-    for seeds in rounds {
-        let answered = latest.is_some();
-        let over =
-            || interrupt.stop().load(Ordering::SeqCst) || (answered && begun.elapsed() > args.time);
-        if over() {
-            break;
-        }
-        let bench = Bench { session, dir: dir.to_path_buf(), seeds, jobs: args.jobs, stop: &stop };
-        let watch = || {
-            progress.waits();
-            stop.fetch_or(over(), Ordering::SeqCst);
-        };
-        let round = meanwhile(watch, || search::answer(&bench, case, today));
-        progress.clear();
-        match round {
-            Ok(answer) => {
-                err(&format!(
-                    "{:>3} s  {}\n",
-                    begun.elapsed().as_secs(),
-                    page::line(case, &answer)
-                ));
-                latest = Some(answer);
-            }
-            Err(Halt::Stopped) => break,
-            Err(Halt::Failed(failure)) => return Err(failure),
-        }
-    }
-    Ok(latest)
+    Ok(if interrupted { exit::INTERRUPTED } else { result.exit_code() })
 }

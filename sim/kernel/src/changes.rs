@@ -111,6 +111,16 @@ impl Changes {
     }
 }
 
+/// Parses `KEY=VALUE` as the user types it.
+pub fn parse_setting(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.trim().is_empty() => {
+            Ok((key.trim().to_string(), value.trim().to_string()))
+        }
+        _ => Err(format!("`{text}` is not KEY=VALUE; names go before `--set`")),
+    }
+}
+
 /// Splits `KEY=VALUE`.
 pub(crate) fn split_setting(set: &str) -> Option<(String, String)> {
     set.split_once('=').map(|(key, value)| (key.to_string(), value.to_string()))

@@ -1,0 +1,27 @@
+//! The entry point of a comparison's child processes. Their arguments are a command, the scenario's directory,
+//! and a JSON object.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use kernel::error::Error;
+use kernel::session::Session;
+
+use super::{member, real};
+
+/// Does a real run, or is one of its members, if this process was started for that. Returns `None` at once if
+/// it was not.
+///
+/// A [`Comparison`](super::Comparison) starts this executable again, so its `main` has to call this first, and
+/// to exit if it returns `Some`.
+pub fn serve_if_child(session: &Session) -> Option<Result<(), Error>> {
+    let args: Vec<OsString> = std::env::args_os().collect();
+    let [_, command, dir, spec] = args.as_slice() else { return None };
+    let dir = Path::new(dir);
+    let spec = spec.to_str()?;
+    match command.to_str()? {
+        real::COMMAND => Some(real::serve(session, dir, &serde_json::from_str(spec).ok()?)),
+        member::COMMAND => Some(member::serve(session, dir, &serde_json::from_str(spec).ok()?)),
+        _ => None,
+    }
+}

@@ -1,0 +1,53 @@
+//! The latencies of a machine, and how they are printed.
+
+use std::time::Duration;
+
+use host::unit::nanos;
+use kernel::profile::Hardware;
+
+use super::shape::{self, ALL, HALF, P99};
+
+/// A quantile of the round trip between two hosts.
+pub fn round_trip(machine: &Hardware, p: u32) -> Duration {
+    Duration::from_nanos(shape::round_trip_ns(&machine.link_latency, p))
+}
+
+/// A quantile of a sync.
+pub fn sync(machine: &Hardware, p: u32) -> Duration {
+    Duration::from_nanos(machine.disk_sync.at_ppm(u64::from(p)))
+}
+
+/// What a machine is, in a few words.
+pub fn about(machine: &Hardware) -> String {
+    let told = |of: fn(&Hardware, u32) -> Duration| {
+        let [p50, p99, worst] = [HALF, P99, ALL].map(|p| time(nanos(of(machine, p))));
+        format!("{p50} (p99 {p99}, worst {worst})")
+    };
+    format!("round trip {}, sync {}", told(round_trip), told(sync))
+}
+
+/// Nanoseconds as people say them, to three digits.
+pub fn time(ns: u64) -> String {
+    let (number, unit) = match ns {
+        0..1_000 => return format!("{ns} ns"),
+        1_000..1_000_000 => (ns as f64 / 1e3, "us"),
+        1_000_000..1_000_000_000 => (ns as f64 / 1e6, "ms"),
+        _ => (ns as f64 / 1e9, "s"),
+    };
+    let places = if number < 10.0 { 2 } else { usize::from(number < 100.0) };
+    let text = format!("{number:.places$}");
+    let text = if places > 0 { text.trim_end_matches('0').trim_end_matches('.') } else { &text };
+    format!("{text} {unit}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_have_three_digits() {
+        let told = [999, 60_000, 1_234_000, 30_040_000, 123_456_789, 100_000_000, 2_000_000_000];
+        let said = ["999 ns", "60 us", "1.23 ms", "30 ms", "123 ms", "100 ms", "2 s"];
+        assert_eq!(told.map(time), said);
+    }
+}

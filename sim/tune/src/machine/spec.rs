@@ -1,0 +1,159 @@
+//! A machine as the user describes it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use host::unit::{nanos, show_quantiles};
+use kernel::error::Error;
+use kernel::profile::Hardware;
+use kernel::scenario::Scenario;
+use kernel::session::Session;
+
+use super::constants::Constants;
+use super::latency::{about, round_trip, sync};
+use super::shape::{ALL, HALF, Known, Tail};
+
+/// The default profile.
+const USUAL: &str = "ssd_lan";
+/// The range of a round trip or an fsync.
+const ALLOWED: (Duration, Duration) = (Duration::from_micros(1), Duration::from_secs(60));
+
+/// A profile, and latencies that replace its own.
+#[derive(Clone, Debug, Default)]
+pub struct MachineSpec {
+    /// A profile's name or path.
+    pub profile: Option<String>,
+    /// The round trip between two members: `30ms`, or `p50 10ms, p99 40ms`.
+    pub rtt: Option<String>,
+    /// The latency of an fsync, in the same form.
+    pub fsync: Option<String>,
+}
+
+impl MachineSpec {
+    /// The profile that everything else is taken from.
+    pub(crate) fn name(&self) -> &str {
+        self.profile.as_deref().unwrap_or(USUAL)
+    }
+
+    /// Whether anything was said.
+    pub fn is_given(&self) -> bool {
+        self.profile.is_some() || self.rtt.is_some() || self.fsync.is_some()
+    }
+
+    /// A sentence on tails that nobody has measured or given, if there are any.
+    pub(crate) fn guessed(&self) -> Option<String> {
+        let open = |text: &String| !text.to_lowercase().contains("p100") && !text.contains("..");
+        let name = self.name();
+        self.rtt.iter().chain(&self.fsync).any(open).then(|| {
+            format!(
+                "Percentiles that you did not give are guessed from {name}. `p100 TIME` gives the \
+                 worst of a few thousand; what is rarer is for `tune --survive`."
+            )
+        })
+    }
+
+    /// The machine in one line.
+    pub(crate) fn about(&self, machine: &Hardware) -> String {
+        let is_changed = self.rtt.is_some() || self.fsync.is_some();
+        let source = if is_changed { "as given" } else { self.name() };
+        format!("{source}: {}", about(machine))
+    }
+
+    /// The profile that was named, with what was given in place of its own.
+    pub(crate) fn constants(&self, session: &Session) -> Result<Constants, Error> {
+        let mut constants = Constants::load(session, self.name())?;
+        for (name, value, flag) in self.given(&constants.hardware)? {
+            let origin = format!("Given as {flag}; the rest of it follows {}.", self.name());
+            constants.set(name, &value, &origin);
+        }
+        Ok(constants)
+    }
+
+    /// The settings that move a scenario to this machine.
+    pub fn settings(
+        &self,
+        session: &Session,
+        scenario: &str,
+    ) -> Result<Vec<(String, String)>, Error> {
+        let mut sets: Vec<_> =
+            self.profile.iter().map(|p| ("profile".to_string(), p.clone())).collect();
+        let own = session.scenario(scenario, &[])?;
+        let other = session.scenario(scenario, &sets)?;
+        let free: Vec<&str> = priced(&own).difference(&priced(&other)).copied().collect();
+        if !free.is_empty() {
+            let profile = self.name();
+            let free = free.join(", ");
+            session.note(&format!(
+                "warning: {profile} has no price for {free}: that work takes no time\n"
+            ));
+        }
+        let given = self.given(&other.profile.hardware)?.into_iter();
+        sets.extend(given.map(|(constant, value, _)| (format!("profile.{constant}"), value)));
+        Ok(sets)
+    }
+
+    /// What was given in place of such a machine's constants: name, value, and the flag as it was typed.
+    fn given(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Error> {
+        let mut given = Vec::new();
+        if let Some(text) = &self.rtt {
+            let trip =
+                self.known("--rtt", text, |p| round_trip(base, p))?.with_median(&base.link_latency);
+            let all = trip.one_way().completed(&base.link_latency, Tail::Amount);
+            given.push(("link_latency", show_quantiles(&all), format!("--rtt {text}")));
+        }
+        if let Some(text) = &self.fsync {
+            let known = self.known("--fsync", text, |p| sync(base, p))?;
+            let all = known.completed(&base.disk_sync, Tail::Factor);
+            given.push(("disk_sync", show_quantiles(&all), format!("--fsync {text}")));
+        }
+        Ok(given)
+    }
+
+    /// What a flag says. A longer tail alone leaves the rest of a machine that was named as it is, and the
+    /// worst alone says nothing of the rest of any.
+    fn known(
+        &self,
+        flag: &str,
+        text: &str,
+        base: impl Fn(u32) -> Duration,
+    ) -> Result<Known, Error> {
+        let known =
+            Known::parse(text, ALLOWED).map_err(|why| Error::usage(format!("{flag}: {why}")))?;
+        let from = if self.profile.is_some() { HALF + 1 } else { ALL };
+        Ok(known.on_top_of(from, |p| nanos(base(p))))
+    }
+}
+
+/// The kinds of work that take time on a scenario's machine.
+fn priced(scenario: &Scenario) -> BTreeSet<&str> {
+    scenario.profile.constants.iter().filter_map(|constant| constant.price_of()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use host::settings::Settings;
+
+    use super::*;
+    use crate::machine::shape::P99;
+
+    #[test]
+    fn a_longer_tail_leaves_the_rest_of_a_machine_alone() {
+        let mut base = Hardware::default();
+        base.set("disk_sync", "p0 1ms, p50 2ms, p99 8ms, p100 30ms").unwrap();
+        base.set("link_latency", "p0 19ms, p50 20ms, p100 22ms").unwrap();
+        let ms = |profile: Option<&str>, text: &str| {
+            let profile = profile.map(String::from);
+            let given = Some(text.to_string());
+            let args = MachineSpec { profile, rtt: given.clone(), fsync: given };
+            let mut new = base.clone();
+            for (name, value, _) in args.given(&base).unwrap() {
+                new.set(name, &value).unwrap();
+            }
+            [sync, round_trip].map(|of| [HALF, P99].map(|p| of(&new, p).as_millis()))
+        };
+        assert_eq!(ms(None, "p100 1s"), [[2, 8], [40, 41]]);
+        assert_eq!(ms(Some("mine.toml"), "p99 80ms"), [[2, 80], [40, 80]]);
+        assert_eq!(ms(None, "p99 80ms")[0], [20, 80], "nothing else is known of that disk");
+        assert_eq!(ms(Some("mine.toml"), "p99 4ms")[0], [1, 4], "a quicker one");
+    }
+}

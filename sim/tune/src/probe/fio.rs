@@ -1,0 +1,115 @@
+//! The fields of `fio --output-format=json` that describe fsync latency.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+/// One report of fio.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    #[serde(rename = "global options")]
+    global_options: Options,
+    pub jobs: Vec<Job>,
+}
+
+/// The result of one job.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Job {
+    jobname: Option<String>,
+    /// An errno, or 0.
+    pub error: i64,
+    #[serde(rename = "job options")]
+    options: Options,
+    pub sync: Syncs,
+    pub write: Writes,
+}
+
+/// Options as they were typed.
+#[derive(Default, Deserialize)]
+pub struct Options {
+    pub rw: Option<String>,
+    pub bs: Option<String>,
+    pub fsync: Option<String>,
+    pub fdatasync: Option<String>,
+    pub sync_file_range: Option<String>,
+}
+
+/// A job's fsyncs.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Syncs {
+    pub lat_ns: Latencies,
+}
+
+/// A latency distribution, in nanoseconds.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Latencies {
+    pub min: Option<f64>,
+    pub max: u64,
+    #[serde(rename = "N")]
+    pub count: Option<u64>,
+    /// By percentile, such as `99.000000`.
+    pub percentile: Option<BTreeMap<String, f64>>,
+}
+
+/// A job's writes.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Writes {
+    pub total_ios: u64,
+}
+
+impl Report {
+    /// The options in force for a job: its own, or else the global ones.
+    pub fn options(&self, job: &Job) -> Options {
+        let own = &job.options;
+        let global = &self.global_options;
+        let either = |own: &Option<String>, global: &Option<String>| {
+            own.as_ref().or(global.as_ref()).cloned()
+        };
+        Options {
+            rw: either(&own.rw, &global.rw),
+            bs: either(&own.bs, &global.bs),
+            fsync: either(&own.fsync, &global.fsync),
+            fdatasync: either(&own.fdatasync, &global.fdatasync),
+            sync_file_range: either(&own.sync_file_range, &global.sync_file_range),
+        }
+    }
+}
+
+impl Job {
+    /// The job's name in quotes, for messages.
+    pub fn name(&self) -> String {
+        kernel::json::to_string(&self.jobname)
+    }
+}
+
+/// The last report in fio's output, or one without jobs if there is none. With `--status-interval` fio prints several,
+/// each cumulative. Notes, and with `normal,json` the text reports, appear between them.
+pub fn last_report(text: &str) -> Result<Report, String> {
+    // fio repeats keys, which a `Value` accepts and a derived `Deserialize` does not.
+    let mut last = Value::Null;
+    let mut rest = text;
+    while let Some(start) = rest.find('{') {
+        let mut values = serde_json::Deserializer::from_str(&rest[start..]).into_iter::<Value>();
+        let length = match values.next() {
+            Some(Ok(value)) => {
+                if value["jobs"].is_array() {
+                    last = value;
+                }
+                values.byte_offset()
+            }
+            Some(Err(why)) if why.is_eof() => {
+                return Err("the output of fio is cut short".to_string());
+            }
+            // The next report begins on a line of its own.
+            _ => rest[start..].find("\n{").unwrap_or(rest.len() - start),
+        };
+        rest = &rest[start + length..];
+    }
+    Ok(Report::deserialize(last).unwrap_or_default())
+}

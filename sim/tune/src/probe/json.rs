@@ -1,0 +1,59 @@
+//! The result of a probe as one JSON object.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::run::Probe;
+use super::samples::Samples;
+use crate::machine::shape::{ALL, HALF, P99, P999};
+
+#[derive(Serialize)]
+struct ProbeJson<'a> {
+    measured: BTreeMap<String, SamplesJson>,
+    /// Those that differ from the base profile's.
+    constants: BTreeMap<&'a str, ConstantJson<'a>>,
+    stands_out: Vec<String>,
+    profile: String,
+}
+
+/// Times are in ms.
+#[derive(Serialize)]
+struct SamplesJson {
+    samples: u64,
+    p50: f64,
+    p99: f64,
+    p999: f64,
+    max: f64,
+    p99_ci: Option<[f64; 2]>,
+}
+
+#[derive(Serialize)]
+struct ConstantJson<'a> {
+    value: &'a str,
+    origin: &'a str,
+}
+
+impl Probe {
+    /// The result as a line of JSON.
+    pub fn json(&self) -> String {
+        let measured =
+            self.survey.samples().into_iter().map(|(of, samples)| (of.name(), summary(&samples)));
+        let constants = self.new_constants().into_iter();
+        let constants = constants
+            .map(|c| (c.name.as_str(), ConstantJson { value: &c.value, origin: &c.origin }));
+        kernel::json::line(&ProbeJson {
+            measured: measured.collect(),
+            constants: constants.collect(),
+            stands_out: self.stands_out(),
+            profile: self.profile(),
+        })
+    }
+}
+
+fn summary(samples: &Samples) -> SamplesJson {
+    let ms = |ns: u64| ns as f64 / 1e6;
+    let [p50, p99, p999, max] = [HALF, P99, P999, ALL].map(|p| ms(samples.at(p)));
+    let p99_ci = samples.interval(P99).map(|bounds| bounds.map(ms));
+    SamplesJson { samples: samples.count(), p50, p99, p999, max, p99_ci }
+}

@@ -1,0 +1,87 @@
+//! Systems in whose settings `tune` can speak. It is always our store that runs; a system says how that is
+//! set up to behave like it, which settings it allows, how they are written, what its makers advise, and what
+//! its code does otherwise. Each names the source that this was read from.
+//!
+//! Left out: running those systems themselves.
+
+mod etcd;
+mod hashicorp;
+mod kraft;
+mod store;
+mod system;
+mod tikv;
+
+pub(crate) use store::STORE;
+pub use system::System;
+pub(crate) use system::{Advice, Timing};
+
+const ALL: [&System; 6] =
+    [&STORE, &etcd::ETCD, &hashicorp::CONSUL, &hashicorp::NOMAD, &kraft::KRAFT, &tikv::TIKV];
+
+/// The system of that word.
+pub fn named(word: &str) -> Result<&'static System, String> {
+    let found = ALL.into_iter().find(|system| system.word.eq_ignore_ascii_case(word));
+    found.ok_or_else(|| format!("there are: {}", ALL.map(|system| system.word).join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use kernel::changes::parse_setting;
+
+    use super::*;
+
+    fn today(system: &str, now: &str) -> Result<Timing, String> {
+        let now: Vec<_> =
+            now.split_terminator(',').map(|one| parse_setting(one).unwrap()).collect();
+        named(system)?.today(&now).map_err(|why| why.text)
+    }
+
+    #[test]
+    fn every_candidate_is_allowed_and_reads_as_it_is_shown() {
+        for system in ALL {
+            assert_eq!(today(system.word, ""), Ok(system.usual));
+            for timing in (system.candidates)() {
+                let now: String =
+                    (system.knobs)(timing).iter().map(|(k, v)| format!("{k}={v},")).collect();
+                assert_eq!(today(system.word, &now), Ok(timing), "{now}");
+                let ours = (system.ours)(timing);
+                assert!(
+                    ours.tick <= ours.heartbeat && ours.heartbeat + ours.tick <= ours.election.min,
+                    "{now}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn what_a_system_refuses_is_refused() {
+        for (system, now, why) in [
+            ("etcd", "heartbeat=100ms,election=499ms", "5 times"),
+            ("etcd", "election-timeout=50001", "50000"),
+            ("consul", "raft_multiplier=11", "1 to 10"),
+            ("nomad", "heartbeat=1s", "it has raft_multiplier"),
+            ("kraft", "fetch.timeout.ms=500", "500 ms"),
+            ("tikv", "raft-heartbeat-ticks=10", "fewer"),
+            ("store", "heartbeat=1s,election=1s", "shorter"),
+        ] {
+            let told = today(system, now).unwrap_err();
+            assert!(told.contains(why), "{told}");
+        }
+    }
+
+    #[test]
+    fn settings_are_written_as_their_system_reads_them() {
+        let written = |system, now| (named(system).unwrap().settings)(today(system, now).unwrap());
+        assert_eq!(written("etcd", ""), "--heartbeat-interval=100 --election-timeout=1000");
+        assert_eq!(written("consul", ""), "performance { raft_multiplier = 5 }");
+        assert_eq!(written("nomad", ""), "server { raft_multiplier = 1 }");
+        assert!(
+            written("tikv", "raft-base-tick-interval=200ms")
+                .contains("max-leader-lease = \"1800ms\"")
+        );
+        let pasted = "--heartbeat-interval=200 --election-timeout=2000";
+        assert_eq!(written("etcd", pasted), pasted);
+        let ticked = (etcd::ETCD.ours)(today("etcd", "election=1050").unwrap());
+        assert_eq!(ticked, Timing::of(100, 100, [1_000, 1_900]));
+    }
+}

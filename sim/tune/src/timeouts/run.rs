@@ -1,0 +1,152 @@
+//! A search from start to end: check the question, lock its directory, run the rounds.
+
+use std::fs::File;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use kernel::error::Error;
+use kernel::hash::short_hash;
+use kernel::parallel::Stop;
+use kernel::result_store::lock;
+use kernel::session::Session;
+use report::progress::{Progress, meanwhile};
+
+use super::case::Case;
+use super::outcome::TuneResult;
+use super::search::{self, Answer};
+use super::trial::{Bench, Halt};
+use super::trouble::Trouble;
+use crate::machine::load::has_node;
+use crate::machine::{Load, MachineSpec};
+use crate::systems::{System, Timing};
+
+/// The number of seeds in each round.
+const ROUNDS: [u64; 4] = [8, 32, 64, 100];
+
+/// What to find timeouts for.
+#[derive(Clone, Debug)]
+pub struct TuneConfig {
+    /// The machines.
+    pub machine: MachineSpec,
+    /// The cluster and its writes.
+    pub load: Load,
+    /// The system whose settings are recommended.
+    pub system: &'static System,
+    /// The current settings, where they differ from the system's defaults.
+    pub now: Vec<(String, String)>,
+    /// What the leader has to survive.
+    pub survive: Vec<Trouble>,
+    /// How long to refine the result. The first round always finishes.
+    pub time: Duration,
+    /// A single round of these seeds, however long it takes.
+    pub seeds: Option<Range<u64>>,
+    /// The number of worker processes.
+    pub jobs: usize,
+    /// Where each question gets a subdirectory. The default is below [`Session::state`].
+    pub directory: Option<PathBuf>,
+}
+
+/// A search whose question has been checked, and which holds the lock on its directory.
+pub struct Tuner<'a> {
+    session: &'a Session,
+    config: TuneConfig,
+    case: Case,
+    today: Timing,
+    dir: PathBuf,
+    _lock: File,
+}
+
+impl<'a> Tuner<'a> {
+    /// Checks `config` and locks the question's directory.
+    pub fn new(session: &'a Session, config: TuneConfig) -> Result<Tuner<'a>, Error> {
+        has_node(session)?;
+        let today = config.system.today(&config.now)?;
+        let machine = config.machine.constants(session)?;
+        let case = Case {
+            system: config.system,
+            machine,
+            load: config.load,
+            survive: config.survive.clone(),
+        };
+        case.check().map_err(Error::usage)?;
+        if config.seeds.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
+            return Err(Error::usage("--seeds: 100000 at most"));
+        }
+        // Today's settings are one more cell: runs that were kept under others still count.
+        let files = short_hash(format!("{:?}", case.files()).as_bytes());
+        let name = format!("{}-{}", config.system.word, &files[..8]);
+        let dir = config.directory.clone().unwrap_or_else(|| session.state("tune")).join(name);
+        std::fs::create_dir_all(&dir).map_err(|why| Error::io(&dir, &why))?;
+        let _lock = lock(&dir)?;
+        Ok(Tuner { session, config, case, today, dir, _lock })
+    }
+
+    /// Runs the rounds. Returns `None` if `stop` ended the search before the first was complete.
+    pub fn run(&self, stop: Stop<'_>) -> Result<Option<TuneResult>, Error> {
+        let Tuner { session, config, case, dir, .. } = self;
+        session.note(&format!("{}\n", config.machine.about(&case.machine.hardware)));
+        Ok(self.refine(stop)?.map(|answer| TuneResult {
+            machine: config.machine.clone(),
+            today_is_default: config.now.is_empty(),
+            case: case.clone(),
+            answer,
+            dir: dir.clone(),
+            program: session.registry.program(),
+        }))
+    }
+
+    /// The answer of the last complete round.
+    fn refine(&self, stop: Stop<'_>) -> Result<Option<Answer>, Error> {
+        let Tuner { session, config, case, .. } = self;
+        let rounds =
+            config.seeds.clone().map_or_else(|| ROUNDS.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
+        let begun = Instant::now();
+        let is_over = AtomicBool::new(false);
+        let mut latest = None;
+        let mut progress =
+            Progress::new("tune", if config.seeds.is_some() { 0 } else { config.time.as_secs() });
+        for seeds in rounds {
+            let answered = latest.is_some();
+            let over = || stop() || (answered && begun.elapsed() > config.time);
+            if over() {
+                break;
+            }
+            let bench = Bench {
+                session,
+                dir: self.dir.clone(),
+                seeds,
+                jobs: config.jobs,
+                stop: &|| is_over.load(Ordering::SeqCst),
+            };
+            let watch = || {
+                progress.waits();
+                is_over.fetch_or(over(), Ordering::SeqCst);
+            };
+            let round = meanwhile(watch, || search::answer(&bench, case, self.today));
+            progress.clear();
+            match round {
+                Ok(answer) => {
+                    session.note(&format!(
+                        "{:>3} s  {}\n",
+                        begun.elapsed().as_secs(),
+                        line(case, &answer)
+                    ));
+                    latest = Some(answer);
+                }
+                Err(Halt::Stopped) => break,
+                Err(Halt::Failed(error)) => return Err(error),
+            }
+        }
+        Ok(latest)
+    }
+}
+
+/// A round in one line.
+fn line(case: &Case, answer: &Answer) -> String {
+    let told = answer.best().map_or("nothing holds".to_string(), |best| {
+        (case.system.settings)(best.timing).replace('\n', "  ")
+    });
+    format!("seeds {:?}: {told}", answer.seeds)
+}
