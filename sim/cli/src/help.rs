@@ -3,12 +3,10 @@
 //!
 //! Left out: the help of each command, which stands with its arguments.
 
-use clap::CommandFactory;
-
-use crate::args::Arguments;
+use clap::Command;
 
 /// Commands by what they are for; what each does, its own help says.
-const GROUPS: [(&str, &[&str]); 7] = [
+pub const GROUPS: [(&str, &[&str]); 7] = [
     ("First", &["tour", "incidents"]),
     ("Any program", &["storm", "check-program"]),
     ("One seed", &["list", "explain", "show", "run", "verify", "diff", "state", "cause", "shrink"]),
@@ -40,8 +38,7 @@ Examples:
 
 /// The short help of a program that is started like this. Another program's scenarios are its own, so
 /// the examples go.
-pub fn help(program: &str) -> String {
-    let command = Arguments::command();
+pub fn help(program: &str, command: &Command) -> String {
     let mut text = format!("{ABOUT}\n\nUsage: {program} [COMMAND] [OPTIONS]\n\n");
     for (group, names) in GROUPS {
         let line = |name: &&str| {
@@ -53,29 +50,4 @@ pub fn help(program: &str) -> String {
     }
     text.push_str(if program == "cargo wavetank" { EXAMPLES } else { "" });
     text + &format!("`{program} help COMMAND` explains one of them.\n{CODES}")
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn help_names_exactly_the_commands_there_are() {
-        let command = Arguments::command();
-        let visible = command.get_subcommands().filter(|c| !c.is_hide_set());
-        let visible: BTreeSet<&str> = visible.map(|c| c.get_name()).collect();
-        let listed = GROUPS.iter().flat_map(|(_, names)| *names).copied();
-        assert_eq!(listed.collect::<BTreeSet<_>>(), visible);
-        command.debug_assert();
-    }
-
-    #[test]
-    fn help_begins_commands_as_the_program_is_started() {
-        assert!(help("cargo wavetank").contains("  cargo wavetank run snapshot_"));
-        let other = help("cargo run -p mine --");
-        assert!(other.contains("Usage: cargo run -p mine -- [COMMAND]"), "{other}");
-        assert!(!other.contains("cargo wavetank") && !other.contains("snapshot"), "{other}");
-    }
 }

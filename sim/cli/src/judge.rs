@@ -1,28 +1,19 @@
-//! `judge FILE...`: whether histories that were recorded elsewhere could have happened. A file of Jepsen's,
-//! Maelstrom's or porcupine's is one history, a file of JSONL has one in each line. What cannot be read is
-//! complained about on stderr with its place, and the rest is judged all the same. In JSON each history is
-//! answered by `{id, verdict, prefix_events, op, anomalies}`. For people there is a table, and of each
-//! violated history the operations around the failure. What histories mean is up to the crate `judge`.
+//! `judge FILE...`: checks histories that were recorded elsewhere. Input that cannot be read is reported on
+//! stderr with its position, and the rest is still checked.
 
-mod reading;
-mod source;
-mod tally;
-mod told;
-mod watch;
-
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ::judge::Datum;
 use ::judge::recorded::{self, Consistency, Model, Options};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-
-use self::reading::Reading;
-use self::tally::Tally;
-use crate::args::Format;
-use kernel::error::Error;
+use kernel::error::{Error, worst};
+use kernel::histories::{self, Event, Tally};
+use report::histories::HistoryTable;
 use report::terminal::{err, out};
+
+use crate::args::Format;
 
 /// What `judge --help` says beside its options.
 const MORE: &str = "\
@@ -139,8 +130,10 @@ fn one_of<T: Copy + Send + Sync>(
 impl Judge {
     fn options(&self) -> Options {
         let mut options = Options::default();
-        (options.model, options.init) = (self.model, self.init.clone());
-        (options.consistency, options.budget) = (self.consistency, self.budget);
+        options.model = self.model;
+        options.init = self.init.clone();
+        options.consistency = self.consistency;
+        options.budget = self.budget;
         options.failed_cas_compared = self.failed_cas == "mismatch";
         options.nil_reads_any = self.nil_read == "any";
         options
@@ -153,36 +146,33 @@ pub fn judge(args: &Judge) -> Result<i32, Error> {
         return Err(Error::usage("--watch follows one file"));
     }
     let options = args.options();
-    let mut tally = Tally::new(args.format);
+    let idle = args.idle.map_or(Duration::MAX, Duration::from_secs);
+    let mut tally = Tally::default();
+    let mut table = HistoryTable::default();
+    let mut on_event = |event: Event<'_>| match (event, args.format) {
+        (Event::BadLine(message), _) => err(&format!("error: {message}\n")),
+        (_, Format::Json) => out(&report::histories::json(event)),
+        (_, Format::Human) => table.add(event),
+    };
     let mut codes = Vec::new();
     for file in &args.files {
-        let reading = Reading::new(file, &options, &mut tally);
-        let read = match args.watch {
-            true => {
-                watch::watch(file, args.idle.map_or(Duration::MAX, Duration::from_secs), reading)
-            }
-            false => whole(file, reading),
+        let read = if args.watch {
+            histories::follow(file, idle, &options, &mut tally, &mut on_event)
+        } else {
+            histories::check(file, &options, &mut tally, &mut on_event)
         };
         match read {
             Ok(()) => {}
-            Err(failure) if args.files.len() == 1 => return Err(failure),
-            Err(failure) => {
-                err(&format!("error: {}\n", failure.text));
-                codes.push(failure.code);
+            Err(error) if args.files.len() == 1 => return Err(error),
+            Err(error) => {
+                err(&format!("error: {error}\n"));
+                codes.push(error.code);
             }
         }
     }
-    codes.push(tally.code());
+    codes.push(tally.exit_code());
     if args.format == Format::Human {
-        out(&tally.text());
+        out(&table.render(&tally));
     }
-    Ok(codes.into_iter().filter(|code| *code != 0).min().unwrap_or(0))
-}
-
-/// Reads a file to its end.
-fn whole(file: &Path, mut reading: Reading<'_>) -> Result<(), Error> {
-    for line in source::lines(file, None)? {
-        reading.line(line?)?;
-    }
-    reading.end(true)
+    Ok(worst(codes))
 }

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kernel::sweep::Event;
-use report::sweep::{Findings, Summary, SweepPage, summary_json};
-
-use crate::args::{FindingsArgs, Format, ToleranceArgs};
 use kernel::error::Error;
 use kernel::session::Session;
+use kernel::sweep::Event;
+use report::sweep::{Findings, Summary, SweepPage, summary_json};
 use report::terminal::{err, out};
+
+use crate::args::{FindingsArgs, Format, ToleranceArgs};
 
 /// `merge`.
 #[derive(Debug, Args)]

@@ -1,90 +1,33 @@
-//! `show SCENARIO`: every value in force and where it comes from; with `--seed` also what that seed draws:
-//! the plan with selectors and triggers still symbolic, and the configuration with its ranges resolved. Its
-//! keys are those that `--set` takes. `show STUDY` lists the study's cells, with what each of them sets.
+//! `show SCENARIO`: prints every effective value and its origin. `show STUDY` lists the study's cells.
 
-use kernel::draw::Draws;
-use kernel::outcome::exit;
-use kernel::plan::{Drawn, Plan};
-use kernel::scenario::Scenario;
-use kernel::study::Study;
-
-use crate::args::Show;
+use clap::Args;
 use kernel::error::Error;
+use kernel::outcome::exit;
 use kernel::session::Session;
-use report::table::{row, short, table, wrapped};
-use report::terminal::{Paint, out};
-use report::text::legible;
+use report::terminal::out;
 
-/// Prints the effective scenario.
+use crate::args::{seed, setting};
+
+/// `show`.
+#[derive(Debug, Args)]
+pub struct Show {
+    /// A scenario's name, or a path that ends in .toml; of a study its cells are shown.
+    pub scenario: String,
+    /// Also what this seed draws: the plan and the configuration.
+    #[arg(long, value_parser = seed)]
+    pub seed: Option<u64>,
+    /// Another value for a key; several may follow.
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
+    pub sets: Vec<(String, String)>,
+}
+
+/// Prints the effective scenario, or the study.
 pub fn show(session: &Session, args: &Show) -> Result<i32, Error> {
     if session.library.study_names().contains(&args.scenario) {
-        out(&cells(&session.library.study(&args.scenario)?));
-        return Ok(exit::OK);
-    }
-    let scenario = session.scenario(&args.scenario, &args.sets)?;
-    let mut text =
-        format!("{}   {}\n\n", Paint::stdout().bold(&scenario.name), scenario.head.title.0);
-    let mut rows = vec![row(["key", "value", "origin"])];
-    for e in &scenario.effective {
-        // What a run is judged by is worth the lines that it takes.
-        let lines = match e.key.starts_with("check.") {
-            true => wrapped(&e.value, 0, 60),
-            false => short(&e.value, 60),
-        };
-        let (first, rest) = lines.trim_end().split_once('\n').unwrap_or((lines.trim_end(), ""));
-        rows.push(row([&e.key, first, &e.origin]));
-        rows.extend(rest.lines().map(|line| row(["", line, ""])));
-    }
-    text.push_str(&table(rows, 2, None));
-    if let Some(seed) = args.seed {
-        text.push_str(&drawn(&scenario, seed));
-    }
-    out(&text);
-    Ok(exit::OK)
-}
-
-/// The cells of a study as its file has it.
-fn cells(study: &Study) -> String {
-    let head = Paint::stdout().bold(&study.name);
-    let mut text = format!("{head}   {}\n\n", study.title);
-    text.push_str(&format!("  every cell is {}, with\n", study.scenario));
-    let common = study.sets.iter().map(|(key, value)| row([key, value]));
-    let mut rows: Vec<Vec<String>> = common.collect();
-    for param in &study.params {
-        rows.push(vec![param.keys.join(", "), param.name.clone()]);
-    }
-    text.push_str(&table(rows, 4, None));
-    let mut rows = vec![study.params.iter().map(|p| p.name.clone()).collect()];
-    rows.extend(study.cells(&[]));
-    text.push_str(&format!("\n{}", table(rows, 2, None)));
-    text
-}
-
-fn drawn(scenario: &Scenario, seed: u64) -> String {
-    let draws = Draws::new(seed);
-    let mut text = format!("\nseed {seed} draws\n");
-    let config = scenario.drawn_config(&draws);
-    let choice = |(key, value): (&String, &String)| row([&format!("cluster.config.{key}"), value]);
-    let rows: Vec<Vec<String>> = config.iter().map(choice).collect();
-    if !rows.is_empty() {
-        text.push_str(&table(rows, 2, None));
-    }
-    let plan = Plan::draw(&scenario.faults, &scenario.swarm, &draws);
-    if plan.drawn.is_empty() {
-        text.push_str("  no fault\n");
+        out(&report::show::study(&session.library.study(&args.scenario)?));
     } else {
-        text.push_str(&table(plan.drawn.iter().map(line).collect(), 2, None));
+        let scenario = session.scenario(&args.scenario, &args.sets)?;
+        out(&report::show::scenario(&scenario, args.seed));
     }
-    text
-}
-
-/// A line of a plan as cells: word, on whom, when, how long, parameters.
-pub fn line(drawn: &Drawn) -> Vec<String> {
-    let lasts = match drawn.lasts {
-        0 => "until the heal".to_string(),
-        ns => format!("for {} ms", host::unit::millis(ns)),
-    };
-    let params: Vec<String> =
-        drawn.params.iter().map(|(k, v)| format!("{k} {}", legible(v))).collect();
-    row([&drawn.kind, &drawn.on.show(), &drawn.when.show(), &lasts, &params.join(", ")])
+    Ok(exit::OK)
 }

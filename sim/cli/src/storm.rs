@@ -2,29 +2,29 @@
 //! processes crash, power fails, disks and links misbehave; then everything is healed and what was
 //! acknowledged is read back.
 //!
-//! The arguments become a scenario (`scenario`), which is saved and then swept like any other.
-
-mod scenario;
+//! The arguments become a scenario, which is saved and then swept like any other. The text output ends with
+//! the report of the first failing seed; the JSON output has a line for each seed and no summary.
 
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use host::unit::parse_duration;
-use kernel::outcome::exit;
-
-use crate::args::{
-    ChangeArgs, CheckFlags, FindingsArgs, Format, Runner, Sweep, seed, seeds, setting,
-};
 use host::text::quoted;
+use host::unit::parse_duration;
 use kernel::changes::Changes;
 use kernel::error::Error;
-use kernel::files::relative;
-use kernel::files::write_atomically;
-use kernel::hash::short_hash;
+use kernel::outcome::exit;
 use kernel::session::Session;
-use report::terminal::{err, out};
+use kernel::storm::{Protocol, Storm};
+use kernel::sweep::Sweep;
+use report::interrupt::Interrupt;
+use report::sweep::{Findings, SweepPage};
+use report::terminal::out;
+
+use crate::args::{CheckFlags, FindingsArgs, Format, Runner, seed, seeds, setting};
+use crate::sweep::Reports;
 
 /// A protocol that the built-in clients speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -143,54 +143,59 @@ fn file(text: &str) -> Result<String, String> {
     Ok(format!("{}:{}", source.display(), destination.display()))
 }
 
+impl Args {
+    fn storm(&self) -> Storm {
+        let mut storm = Storm::new(&self.command[0], &self.command[1..]);
+        storm.hosts = self.hosts;
+        storm.others = self.others.clone();
+        storm.env = self.env.clone();
+        storm.files = self.files.clone();
+        storm.posix_journal = self.journal == Journal::Posix;
+        storm.speaks = self.speaks.map(|speaks| match speaks {
+            Speaks::Redis => Protocol::Redis,
+            Speaks::Memcached => Protocol::Memcached,
+            Speaks::Http => Protocol::Http,
+        });
+        storm.port = self.port;
+        storm.client = self.client.clone();
+        storm.clients = self.clients;
+        storm.duration = self.duration;
+        storm.calm = self.calm;
+        storm.allow_stale_reads = self.checks.allow_stale_reads;
+        for (key, value) in self.checks.settings() {
+            storm.check_settings.extend(value.map(|value| (key, value)));
+        }
+        storm
+    }
+}
+
 /// Runs the storm.
 pub fn storm(session: &Session, args: &Args) -> Result<i32, Error> {
-    programs::find(&quoted(&args.command[0])).map_err(Error::data)?;
-    args.placeholder_notes().iter().for_each(|note| err(note));
-    if args.others.is_some() && args.hosts == 1 {
-        err("note: --others has no effect on one host; add --hosts\n");
-    }
-    let asked = save(session, args)?;
-    let sweep = Sweep {
-        scenario: asked.clone(),
-        seeds: Some(args.seed.map_or(args.seeds.clone(), |seed| seed..seed.saturating_add(1))),
-        seeds_from: None,
-        branch_at: None,
-        branches: 0,
-        ci: false,
-        keep: false,
-        coverage: false,
-        runner: args.runner.clone(),
-        changes: ChangeArgs(Changes::of_sets(args.sets.clone())),
-        format: args.format,
-        findings: args.findings.clone(),
-        is_storm: true,
+    let asked = args.storm().save(session, args.save.as_deref())?;
+    let page = args.runner.report.as_ref().map(|path| SweepPage::new(path, session.registry, 1));
+    let page = page.transpose()?;
+    let findings = Findings::new(session, &args.findings.files(), false)?;
+    let changes = Changes::of_sets(args.sets.clone());
+    let mut config = args.runner.config(&asked);
+    config.spec.changes = changes.clone();
+    config.seeds = Some(args.seed.map_or(args.seeds.clone(), |seed| seed..seed.saturating_add(1)));
+    config.policy = args.findings.policy(&findings, args.runner.tolerance.into());
+    let sweep = Sweep::new(session, config)?;
+    let reports = Reports { format: args.format, json_summary: false, page, findings };
+    let reports = Arc::new(Mutex::new(reports));
+    let Some((result, code)) = crate::sweep::run(&sweep, &reports, &Interrupt::listen()?)? else {
+        return Ok(exit::INTERRUPTED);
     };
-    let code = crate::sweep::sweep(session, &sweep)?;
-    if args.format == Format::Human && ![exit::VACUOUS, exit::INTERRUPTED].contains(&code) {
+    if args.format == Format::Json {
+        return Ok(code);
+    }
+    if let Some(failed) = result.tally.failures.iter().find(|failed| failed.has_story()) {
+        out(&crate::run::report(session, &result.spec.scenario, &changes, failed.seed)?);
+    }
+    if code != exit::VACUOUS {
         let program = session.registry.program();
-        let typed = sweep.changes.typed();
+        let typed = changes.typed();
         out(&format!("  more       {program} sweep {} --seeds 0..1000{typed}\n", quoted(&asked)));
     }
     Ok(code)
-}
-
-/// Writes the scenario and returns its path.
-fn save(session: &Session, args: &Args) -> Result<String, Error> {
-    let text = args.scenario()?;
-    let path = match &args.save {
-        Some(path) => path.clone(),
-        None => {
-            let directory = session.state("storms");
-            std::fs::create_dir_all(&directory).map_err(|error| Error::io(&directory, &error))?;
-            // Outside a project, all storms share one directory. The hash keeps a printed command valid.
-            let mark = match session.library.root() {
-                Some(_) => String::new(),
-                None => format!("-{}", &short_hash(text.as_bytes())[..8]),
-            };
-            directory.join(format!("{}{mark}.toml", args.name()))
-        }
-    };
-    write_atomically(&path, &text)?;
-    Ok(relative(&path))
 }

@@ -2,24 +2,67 @@
 //!
 //! With `--format json` it prints one line per seed, in their order, and then the summary.
 
+use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use kernel::error::{Error, worst};
 use kernel::outcome::exit;
-use kernel::parallel::{jobs, locked};
-use kernel::sweep::{
-    Directory, Event, Isolation, Resume, SeedList, Sweep, SweepConfig, SweepResult,
-};
+use kernel::parallel::locked;
+use kernel::session::Session;
+use kernel::sweep::{Directory, Event, Resume, SeedList, Sweep, SweepConfig, SweepResult};
+use report::interrupt::Interrupt;
 use report::progress::{self, Progress};
 use report::sweep::{Findings, Summary, SweepPage, summary_json};
-
-use crate::args::{Format, Sweep as Args};
-use kernel::error::{Error, worst};
-use kernel::session::Session;
-use report::interrupt::Interrupt;
 use report::terminal::{err, out};
+
+use crate::args::{ChangeArgs, FindingsArgs, Format, Runner, seeds};
 
 /// The name that stands for all scenarios.
 const ALL: &str = "all";
+
+/// `sweep`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// A scenario's name, a path that ends in .toml, or `all`.
+    pub scenario: String,
+    /// From A up to but not including B [default: 0 to the scenario's ci.seeds].
+    #[arg(long, value_name = "A..B", value_parser = seeds)]
+    pub seeds: Option<Range<u64>>,
+    /// The seeds of a file instead, one a line, as --failed-seeds writes them.
+    #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
+    pub seeds_from: Option<PathBuf>,
+    /// Where a seed reaches this `sometimes`, run it again up to there and with other draws after it.
+    #[arg(long, value_name = "WORD")]
+    pub branch_at: Option<String>,
+    /// Branches from each seed that gets there.
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = branches)]
+    pub branches: u64,
+    /// Begin no seed after the scenario's ci.seconds, and fail with fewer than ci.seeds; `all` without
+    /// --seeds does so anyway.
+    #[arg(long)]
+    pub ci: bool,
+    /// Renew kept plans that still fail as they did: write into faults/plans what surrounds them now.
+    #[arg(long)]
+    pub keep: bool,
+    /// Count in which states faults met nodes.
+    #[arg(long)]
+    pub coverage: bool,
+    #[command(flatten)]
+    pub runner: Runner,
+    #[command(flatten)]
+    pub changes: ChangeArgs,
+    /// For people or machines.
+    #[arg(long, value_enum, default_value = "human")]
+    pub format: Format,
+    #[command(flatten)]
+    pub findings: FindingsArgs,
+}
+
+fn branches(text: &str) -> Result<u64, String> {
+    let number = text.parse().ok().filter(|n| (1..=10_000).contains(n));
+    number.ok_or_else(|| format!("`{text}` is not a number of branches: 1 to 10000"))
+}
 
 /// Sweeps one scenario, or all of them one after the other.
 pub fn sweep(session: &Session, args: &Args) -> Result<i32, Error> {
@@ -34,14 +77,14 @@ pub fn sweep(session: &Session, args: &Args) -> Result<i32, Error> {
         err(&format!("{}: no seed to run\n", path.display()));
         return findings.write().map(|()| exit::OK);
     }
-    let reports = Reports { format: args.format, is_storm: args.is_storm, page, findings };
+    let reports = Reports { format: args.format, json_summary: true, page, findings };
     let reports = Arc::new(Mutex::new(reports));
     let interrupt = Interrupt::listen()?;
     let mut codes = Vec::new();
     for sweep in &sweeps {
-        match run(session, args, sweep, &reports, &interrupt)? {
-            exit::INTERRUPTED => return Ok(exit::INTERRUPTED),
-            code => codes.push(code),
+        match run(sweep, &reports, &interrupt)? {
+            None => return Ok(exit::INTERRUPTED),
+            Some((_, code)) => codes.push(code),
         }
     }
     if is_all && args.format == Format::Human {
@@ -55,24 +98,16 @@ pub fn sweep(session: &Session, args: &Args) -> Result<i32, Error> {
 fn config(args: &Args, findings: &Findings) -> Result<SweepConfig, Error> {
     let is_all = args.scenario == ALL;
     let runner = &args.runner;
-    let mut config = SweepConfig::new(&args.scenario);
+    let mut config = runner.config(&args.scenario);
     config.spec.changes = args.changes.0.clone();
     config.spec.branch_at = args.branch_at.clone().map(|check| (check, args.branches));
     config.spec.coverage = args.coverage;
     config.seeds = args.seeds.clone();
     config.list = args.seeds_from.as_deref().map(SeedList::read).transpose()?;
-    config.shard = runner.shard.unwrap_or_default();
     config.time_limited = args.ci || (is_all && config.seeds.is_none() && config.list.is_none());
-    config.workers.jobs = jobs(runner.jobs);
-    config.workers.isolation = Isolation::Processes;
-    config.workers.memory = runner.memory;
-    config.workers.seed_timeout = runner.patience;
-    config.directory = match runner.out.clone() {
-        Some(dir) if is_all => Directory::Below(dir),
-        Some(dir) => Directory::At(dir),
-        None => Directory::Default,
-    };
-    config.resume = if runner.resume { Resume::Required } else { Resume::Auto };
+    if let Some(dir) = runner.out.clone().filter(|_| is_all) {
+        config.directory = Directory::Below(dir);
+    }
     config.renew_plans = args.keep;
     config.policy = args.findings.policy(findings, runner.tolerance.into());
     Ok(config)
@@ -105,14 +140,13 @@ fn load<'a>(
     Ok(sweeps)
 }
 
-/// Runs the sweep of one scenario and reports it, however it ends.
-fn run(
-    session: &Session,
-    args: &Args,
+/// Runs the sweep of one scenario and reports it, however it ends. Returns its result and exit code, or
+/// `None` if it was interrupted.
+pub fn run(
     sweep: &Sweep<'_>,
     reports: &Arc<Mutex<Reports>>,
     interrupt: &Interrupt,
-) -> Result<i32, Error> {
+) -> Result<Option<(SweepResult, i32)>, Error> {
     let open = sweep.open()?;
     let handle = open.handle();
     interrupt.last_words({
@@ -123,7 +157,7 @@ fn run(
             std::process::exit(exit::INTERRUPTED);
         }
     });
-    let format = args.format;
+    let format = locked(reports).format;
     let mut progress = Progress::new(&sweep.scenario().name, open.pending());
     let ran = open.run(&|| interrupt.is_stopped(), move |event| match event {
         Event::Seed { json, .. } if format == Format::Json => {
@@ -142,23 +176,23 @@ fn run(
     }
     if interrupt.came() {
         locked(reports).add(&handle.finish(Some(exit::INTERRUPTED)));
-        return Ok(exit::INTERRUPTED);
+        return Ok(None);
     }
     let result = handle.finish(None);
     let code = locked(reports).add(&result);
-    let first = result.tally.failures.iter().find(|failed| failed.has_story());
-    if let Some(failed) = first.filter(|_| args.is_storm && format == Format::Human) {
-        out(&crate::run::report(session, &result.spec.scenario, &args.changes, failed.seed)?);
-    }
-    Ok(code)
+    Ok(Some((result, code)))
 }
 
 /// Everything that a sweep's results are written to.
-struct Reports {
-    format: Format,
-    is_storm: bool,
-    page: Option<SweepPage>,
-    findings: Findings,
+pub struct Reports {
+    /// The format of stdout.
+    pub format: Format,
+    /// Whether JSON output ends with the summary.
+    pub json_summary: bool,
+    /// The HTML report.
+    pub page: Option<SweepPage>,
+    /// The files for CI.
+    pub findings: Findings,
 }
 
 impl Reports {
@@ -169,7 +203,7 @@ impl Reports {
         let page = self.page.as_mut().map_or(Ok(()), |page| page.add(result));
         let findings = self.findings.add(result);
         match self.format {
-            Format::Json if self.is_storm => {}
+            Format::Json if !self.json_summary => {}
             Format::Json => out(&summary_json(result)),
             Format::Human => out(&Summary(result).render()),
         }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use seed::outcome::{Outcome, exit};
 use seed::plan::{Expect, Plan};
+use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::Serialize;
 
@@ -16,15 +17,19 @@ use crate::origin::Origin;
 use crate::session::Session;
 use crate::shrink::{Failure as Kind, ShrinkResult};
 
-/// The `[expect]` that records this run; `None` if it did not fail.
-pub fn expectation(
+/// The plan that replays a run exactly: the faults that fired, and an `[expect]` if the run failed.
+pub fn exact_plan(
     session: &Session,
     changes: &Changes,
     scenario: &Scenario,
+    options: &Options,
     outcome: &Outcome,
-) -> Result<Option<Expect>, Error> {
-    let Some(kind) = Kind::of(outcome, scenario) else { return Ok(None) };
-    expect(&session.root(), changes, scenario, &kind, &outcome.digest).map(Some)
+) -> Result<Plan, Error> {
+    let expect = Kind::of(outcome, scenario)
+        .map(|kind| expect(&session.root(), changes, scenario, &kind, &outcome.digest))
+        .transpose()?;
+    let Plan { mask, sky, load, .. } = options.plan.clone().unwrap_or_default();
+    Ok(Plan { mask, sky, load, branch: options.branch, expect, ..outcome.plan() })
 }
 
 fn expect(

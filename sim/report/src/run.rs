@@ -1,7 +1,10 @@
 //! Reports of a single run.
 
-pub mod html;
-pub mod idle;
+pub mod files;
+mod html;
+pub(crate) mod idle;
+pub mod json;
 pub mod page;
-pub mod record;
-pub mod story;
+pub mod progress;
+mod record;
+pub(crate) mod story;

@@ -7,7 +7,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use kernel::branch::Branch;
 use kernel::changes::Changes;
 
-use super::setting;
+use super::values::setting;
 
 /// What changes a run besides its seed.
 #[derive(Clone, Debug, Default, Args)]

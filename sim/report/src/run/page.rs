@@ -7,8 +7,9 @@ mod evidence;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use kernel::check::Measure;
+use kernel::check::{FinalFault, Measure};
 use kernel::claims::Simulated;
+use kernel::diagnosis::Diagnosis;
 use kernel::evidence::Evidence;
 use kernel::outcome::{Class, Outcome, SymptomSeen, Verdict, Violation, exit};
 use kernel::plan::Fired;
@@ -50,7 +51,7 @@ pub struct Page<'a> {
     /// What the verdict rests on.
     pub evidence: &'a Evidence,
     /// What further runs have shown about the violation.
-    pub diagnosis: Option<String>,
+    pub diagnosis: Option<Diagnosis>,
     /// What came out of the cure.
     pub cure: Option<&'a Outcome>,
     /// Colours.
@@ -136,13 +137,34 @@ impl<'a> Page<'a> {
             parts.push(self.violation(violation));
         }
         parts.extend(self.symptoms());
-        parts.extend(self.operations());
+        parts.extend(evidence::operations(self.evidence));
         parts.extend(self.plan());
         parts.extend(self.story(story::LINES_MAX).map(|story| story + &self.untold()));
-        parts.extend(self.deciding().and_then(|violation| self.last_output(violation)));
+        parts.extend(
+            self.deciding().and_then(|violation| evidence::last_output(self.outcome, violation)),
+        );
         parts.extend(self.measures());
         parts.push(self.foot());
         parts.join("\n")
+    }
+
+    /// The whole page, followed by the trace if it is [`Page::traced`].
+    pub fn render_with_trace(&self) -> String {
+        let page = self.render();
+        if !self.traced {
+            return page;
+        }
+        format!("{page}\n{}", story::render_all(&self.outcome.trace, self.paint))
+    }
+
+    /// How much was checked, and what was excused.
+    pub(crate) fn ground(&self) -> String {
+        evidence::ground(self.outcome, self.evidence, self.paint)
+    }
+
+    /// Why the run is `vacuous` or `unknown`.
+    pub(crate) fn doubts(&self) -> String {
+        evidence::doubts(self.outcome, self.evidence)
     }
 
     /// How the page begins: the verdict, and the claim that decided it.
@@ -194,7 +216,8 @@ impl<'a> Page<'a> {
             [] => String::new(),
             many => format!("  also violated: {}\n", many.join(", ")),
         };
-        let diagnosis = self.diagnosis.as_ref().map_or(String::new(), |text| wrapped(text, 2, 100));
+        let diagnosis =
+            self.diagnosis.as_ref().map_or(String::new(), |d| wrapped(&diagnosed(d), 2, 100));
         format!("{claim}{}{also}{diagnosis}", happened(v, 2))
     }
 
@@ -372,6 +395,24 @@ pub fn percent(ppm: u64) -> String {
 /// When a claim was violated, and how.
 fn happened(v: &Violation, indent: usize) -> String {
     wrapped(&format!("violated at {}: {}", seconds(v.at_ns), v.text), indent, 100)
+}
+
+/// What the replay without the final fault has shown.
+fn diagnosed(diagnosis: &Diagnosis) -> String {
+    let is_crash = matches!(diagnosis.final_fault, FinalFault::Crash);
+    let fault = if is_crash { "crash" } else { "power loss" };
+    match &diagnosis.violation {
+        Some(violation) => {
+            let kind = violation.text.split(';').next().unwrap_or_default();
+            format!("It fails before the final {fault}, too. With `--final-fault none`: {kind}.")
+        }
+        None if diagnosis.verdict == Verdict::Pass => {
+            format!(
+                "The final {fault} of all hosts causes it: with `--final-fault none` the seed passes."
+            )
+        }
+        None => format!("With `--final-fault none` the verdict is `{}`.", diagnosis.verdict.word()),
+    }
 }
 
 /// A verdict in capitals.

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use kernel::evidence::Operation;
-use kernel::outcome::{Line, Verdict, Violation};
+use kernel::evidence::{Evidence, Operation};
+use kernel::outcome::{Line, Outcome, Verdict, Violation};
 
-use super::Page;
 use crate::run::idle;
 use crate::table::{row, table, wrapped};
+use crate::terminal::Paint;
 use crate::text::{clipped, counted, seconds};
 
 /// The width at which sentences wrap.
@@ -19,96 +19,83 @@ const OUTPUT_LINES: usize = 12;
 const OUTPUT_LINES_MIN: usize = 3;
 const OUTPUT_CHARS_MAX: usize = 200;
 
-impl Page<'_> {
-    /// What a verdict without a failure rests on: how much was checked, by how many checks, under how many
-    /// faults that had an effect. Then, whatever the verdict, what was excused.
-    pub fn ground(&self) -> String {
-        let outcome = self.outcome;
-        let excuses =
-            outcome.excused.iter().map(|excuse| format!("{}: {}", excuse.check, excuse.text));
-        let excused: String = excuses.map(|text| wrapped(&text, 2, WIDTH)).collect();
-        if !matches!(outcome.verdict, Verdict::Pass | Verdict::Shown | Verdict::NotShown) {
-            return excused;
-        }
-        let counts = self.evidence.counts.iter().map(|count| counted(count.count, count.what));
-        let checked: Vec<String> = counts.chain([self.faults()]).collect();
-        format!("  {}\n  {}\n{excused}", checked.join(", "), self.checks())
+/// What a verdict without a failure rests on: how much was checked, by how many checks, under how many
+/// faults that had an effect. Then, whatever the verdict, what was excused.
+pub fn ground(outcome: &Outcome, evidence: &Evidence, paint: Paint) -> String {
+    let excuses = outcome.excused.iter().map(|excuse| format!("{}: {}", excuse.check, excuse.text));
+    let excused: String = excuses.map(|text| wrapped(&text, 2, WIDTH)).collect();
+    if !matches!(outcome.verdict, Verdict::Pass | Verdict::Shown | Verdict::NotShown) {
+        return excused;
     }
+    let counts = evidence.counts.iter().map(|count| counted(count.count, count.what));
+    let checked: Vec<String> = counts.chain([faults(outcome, paint)]).collect();
+    format!("  {}\n  {}\n{excused}", checked.join(", "), checks(outcome, evidence, paint))
+}
 
-    fn checks(&self) -> String {
-        let outcome = self.outcome;
-        if outcome.watched == 0 {
-            return self.paint.warn("no check is enabled, so nothing could fail");
-        }
-        let violated: BTreeSet<&str> =
-            outcome.violations.iter().map(|v| v.check.as_str()).collect();
-        let idle = &self.evidence.not_exercised;
-        let held =
-            counted(outcome.watched.saturating_sub((violated.len() + idle.len()) as u64), "checks");
-        match idle.as_slice() {
-            [] => format!("{held} held"),
-            _ => format!("{held} held; not exercised: {}", idle.join(", ")),
-        }
+fn checks(outcome: &Outcome, evidence: &Evidence, paint: Paint) -> String {
+    if outcome.watched == 0 {
+        return paint.warn("no check is enabled, so nothing could fail");
     }
+    let violated: BTreeSet<&str> = outcome.violations.iter().map(|v| v.check.as_str()).collect();
+    let idle = &evidence.not_exercised;
+    let held =
+        counted(outcome.watched.saturating_sub((violated.len() + idle.len()) as u64), "checks");
+    match idle.as_slice() {
+        [] => format!("{held} held"),
+        _ => format!("{held} held; not exercised: {}", idle.join(", ")),
+    }
+}
 
-    fn faults(&self) -> String {
-        let outcome = self.outcome;
-        let drawn: u64 = outcome.faults.iter().map(|fault| fault.drawn).sum();
-        match drawn.saturating_sub(outcome.idle.len() as u64) {
-            0 if drawn > 0 => {
-                self.paint.warn(&format!("no fault had an effect: {}", idle::in_vain(outcome)))
-            }
-            injected => counted(injected, "faults injected"),
+fn faults(outcome: &Outcome, paint: Paint) -> String {
+    let drawn: u64 = outcome.faults.iter().map(|fault| fault.drawn).sum();
+    match drawn.saturating_sub(outcome.idle.len() as u64) {
+        0 if drawn > 0 => {
+            paint.warn(&format!("no fault had an effect: {}", idle::in_vain(outcome)))
+        }
+        injected => counted(injected, "faults injected"),
+    }
+}
+
+/// Why the run is `vacuous` or `unknown`. A failed run only mentions a mistake in the test.
+pub fn doubts(outcome: &Outcome, evidence: &Evidence) -> String {
+    let verdict = outcome.verdict;
+    if matches!(verdict, Verdict::Vacuous | Verdict::Unknown) {
+        return outcome.undecided.iter().map(|why| quoting(verdict.word(), why)).collect();
+    }
+    evidence.mistake.iter().map(|mistake| quoting("note", &mistake.text)).collect()
+}
+
+/// The client operations behind the violation.
+pub fn operations(evidence: &Evidence) -> Option<String> {
+    let cells = |operation: &Operation| {
+        let completed = operation.completed_ns.map_or("never".to_string(), seconds);
+        let mark = if operation.blamed { "!" } else { "" };
+        row([mark, &operation.host, &seconds(operation.invoked_ns), &completed, &operation.text])
+    };
+    let mut rows = vec![row(["", "client", "invoked", "completed", "operation"])];
+    rows.extend(evidence.operations.iter().map(cells));
+    (rows.len() > 1).then(|| table(rows, 2, None))
+}
+
+/// The last lines that the servers, and the clients involved, printed before the violation.
+pub fn last_output(outcome: &Outcome, violation: &Violation) -> Option<String> {
+    let is_involved =
+        |line: &Line| line.host.starts_with('n') || violation.hosts.contains(&line.host);
+    let printed = outcome.trace.iter().filter(|line| line.word == "printed");
+    let printed: Vec<&Line> =
+        printed.filter(|line| line.at <= violation.at_ns && is_involved(line)).collect();
+    let hosts: BTreeSet<&str> = printed.iter().map(|line| line.host.as_str()).collect();
+    let each = OUTPUT_LINES.checked_div(hosts.len())?.max(OUTPUT_LINES_MIN);
+    let mut text = "  last output\n".to_string();
+    for host in hosts {
+        let own: Vec<_> = printed.iter().filter(|line| line.host == host).collect();
+        for line in &own[own.len().saturating_sub(each)..] {
+            let output = line.text.strip_prefix("prints: ").unwrap_or(&line.text);
+            let output = clipped(output, OUTPUT_CHARS_MAX);
+            text.push_str(&format!("    {}  {host} | {output}\n", seconds(line.at)));
         }
     }
-
-    /// Why the run is `vacuous` or `unknown`. A failed run only mentions a mistake in the test.
-    pub fn doubts(&self) -> String {
-        let verdict = self.outcome.verdict;
-        if matches!(verdict, Verdict::Vacuous | Verdict::Unknown) {
-            return self.outcome.undecided.iter().map(|why| quoting(verdict.word(), why)).collect();
-        }
-        self.evidence.mistake.iter().map(|mistake| quoting("note", &mistake.text)).collect()
-    }
-
-    /// The client operations behind the violation.
-    pub(super) fn operations(&self) -> Option<String> {
-        let cells = |operation: &Operation| {
-            let completed = operation.completed_ns.map_or("never".to_string(), seconds);
-            let mark = if operation.blamed { "!" } else { "" };
-            row([
-                mark,
-                &operation.host,
-                &seconds(operation.invoked_ns),
-                &completed,
-                &operation.text,
-            ])
-        };
-        let mut rows = vec![row(["", "client", "invoked", "completed", "operation"])];
-        rows.extend(self.evidence.operations.iter().map(cells));
-        (rows.len() > 1).then(|| table(rows, 2, None))
-    }
-
-    /// The last lines that the servers, and the clients involved, printed before the violation.
-    pub(super) fn last_output(&self, violation: &Violation) -> Option<String> {
-        let is_involved =
-            |line: &Line| line.host.starts_with('n') || violation.hosts.contains(&line.host);
-        let printed = self.outcome.trace.iter().filter(|line| line.word == "printed");
-        let printed: Vec<&Line> =
-            printed.filter(|line| line.at <= violation.at_ns && is_involved(line)).collect();
-        let hosts: BTreeSet<&str> = printed.iter().map(|line| line.host.as_str()).collect();
-        let each = OUTPUT_LINES.checked_div(hosts.len())?.max(OUTPUT_LINES_MIN);
-        let mut text = "  last output\n".to_string();
-        for host in hosts {
-            let own: Vec<_> = printed.iter().filter(|line| line.host == host).collect();
-            for line in &own[own.len().saturating_sub(each)..] {
-                let output = line.text.strip_prefix("prints: ").unwrap_or(&line.text);
-                let output = clipped(output, OUTPUT_CHARS_MAX);
-                text.push_str(&format!("    {}  {host} | {output}\n", seconds(line.at)));
-            }
-        }
-        Some(text)
-    }
+    Some(text)
 }
 
 /// A labelled sentence. Further lines of the text quote a program's output, and are not wrapped.

@@ -4,13 +4,12 @@
 
 use std::path::Path;
 
-use ::judge::recorded::{self, Dialect, Options, Recording, Sniffer};
+use judge::recorded::{self, Dialect, Options, Recording, Sniffer};
 use serde_json::Value;
 
 use super::source::{LINE, Line};
-use super::tally::Tally;
-use kernel::error::Error;
-use report::terminal::err;
+use super::tally::{Event, Tally};
+use crate::error::Error;
 
 /// The bytes of lines that are held until the dialect is known.
 const HELD: usize = 16 << 20;
@@ -20,6 +19,7 @@ pub(super) struct Reading<'a> {
     name: String,
     options: &'a Options,
     tally: &'a mut Tally,
+    on_event: &'a mut dyn FnMut(Event<'_>),
     sniffer: Sniffer,
     held: Vec<Line>,
     held_bytes: usize,
@@ -31,11 +31,17 @@ pub(super) struct Reading<'a> {
 }
 
 impl<'a> Reading<'a> {
-    pub(super) fn new(file: &Path, options: &'a Options, tally: &'a mut Tally) -> Reading<'a> {
+    pub(super) fn new(
+        file: &Path,
+        options: &'a Options,
+        tally: &'a mut Tally,
+        on_event: &'a mut dyn FnMut(Event<'_>),
+    ) -> Reading<'a> {
         Reading {
             name: file.display().to_string(),
             options,
             tally,
+            on_event,
             sniffer: Sniffer::default(),
             held: Vec::new(),
             held_bytes: 0,
@@ -100,9 +106,11 @@ impl<'a> Reading<'a> {
         match parsed(line, self.options) {
             Ok(None) => return Ok(()),
             Ok(Some(recorded::Line::History(history))) => {
-                self.tally.add(&history, &history.judge(self.options.budget));
+                self.emit(Event::Judged(&history, &history.judge(self.options.budget)));
             }
-            Ok(Some(recorded::Line::Judged(id, report))) => self.tally.report(&id, &report),
+            Ok(Some(recorded::Line::Judged(id, report))) => {
+                self.emit(Event::Reported(&id, &report))
+            }
             // As it goes on, each line would be as bad.
             Err(_) if !self.any && line.as_deref().is_some_and(spread) => {
                 let text =
@@ -111,8 +119,8 @@ impl<'a> Reading<'a> {
                 return Err(Error::data(place(&format!("{text} {write}"))));
             }
             Err(why) => {
-                self.tally.bad += 1;
-                err(&format!("error: {}\n", place(&why)));
+                let message = place(&why);
+                self.emit(Event::BadLine(&message));
             }
         }
         self.any = true;
@@ -130,7 +138,7 @@ impl<'a> Reading<'a> {
         if let Some(recording) = self.recording.as_mut().filter(|so_far| leisure || so_far.due()) {
             let report = recording.watch(self.options);
             if let Some(report) = report.map_err(|why| self.bad(&why))? {
-                self.tally.report(&Value::from(self.name.as_str()), &report);
+                self.emit(Event::Reported(&Value::from(self.name.as_str()), &report));
             }
         }
         Ok(self.tally.violated > 0)
@@ -154,10 +162,15 @@ impl<'a> Reading<'a> {
             }
             Some(recording) => {
                 let report = recording.judge(self.options).map_err(|why| self.bad(&why))?;
-                self.tally.report(&Value::from(self.name.as_str()), &report);
+                self.emit(Event::Reported(&Value::from(self.name.as_str()), &report));
                 Ok(())
             }
         }
+    }
+
+    fn emit(&mut self, event: Event<'_>) {
+        self.tally.add(event);
+        (self.on_event)(event);
     }
 
     fn bad(&self, why: &str) -> Error {

@@ -1,4 +1,4 @@
-//! `judge --watch`: a history is judged while it is written. A thread waits for lines, so that what has come
+//! Checks a history while it is written. A thread waits for lines, so that what has come
 //! is judged when no more does. While lines come faster than they are read, the history is judged whenever
 //! it has grown by half; otherwise after a rest of nine times what judging took. So the work is a multiple of
 //! judging it once, and a tenth of the time for which it is written.
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::reading::Reading;
 use super::source;
-use kernel::error::Error;
+use crate::error::Error;
 
 /// The shortest rest between two judgements.
 const REST: Duration = Duration::from_millis(100);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use flate2::bufread::MultiGzDecoder;
 use host::text;
 
-use kernel::error::Error;
+use crate::error::Error;
 
 /// The longest line, in bytes.
 pub(super) const LINE: u64 = 256 << 20;
@@ -53,9 +53,10 @@ fn open(path: &Path, idle: Option<Duration>) -> io::Result<Box<dyn BufRead>> {
     bytes.by_ref().take(2).read_to_end(&mut head)?;
     let packed = head == [0x1f, 0x8b];
     let bytes = BufReader::new(Cursor::new(head).chain(bytes));
-    match packed {
-        true => text::decoded(BufReader::new(MultiGzDecoder::new(bytes))),
-        false => text::decoded(bytes),
+    if packed {
+        text::decoded(BufReader::new(MultiGzDecoder::new(bytes)))
+    } else {
+        text::decoded(bytes)
     }
 }
 
@@ -98,10 +99,11 @@ impl Read for Followed {
                     "it became shorter while watched",
                 ));
             }
-            match since.elapsed() < self.idle {
-                true => std::thread::sleep(POLL),
-                // Once it has ended, it stays so.
-                false => self.idle = Duration::ZERO,
+            if since.elapsed() < self.idle {
+                std::thread::sleep(POLL);
+            } else {
+                // Later reads report the end too.
+                self.idle = Duration::ZERO;
             }
         }
         Ok(0)

@@ -1,27 +1,76 @@
-//! Writes the scenario that a `storm` command line stands for. Its faults come from `default.toml`; the
-//! cluster, the clients and the checks come from the arguments. The result is an ordinary scenario file,
-//! which users can edit and pass to any other command.
+//! Writes the scenario that tests an unmodified program. Its faults come from `storm/default.toml`; the
+//! cluster, the clients and the checks come from a [`Storm`]. The result is an ordinary scenario file, which
+//! users can edit and pass to any command.
 
+use std::path::Path;
 use std::time::Duration;
 
 use host::settings::nearest;
-
-use super::{Args, Journal, Speaks};
 use host::text::quoted;
-use kernel::error::Error;
-use kernel::text::toml_string;
 
-const DEFAULT: &str = include_str!("default.toml");
+use crate::error::Error;
+use crate::files::{relative, write_atomically};
+use crate::hash::short_hash;
+use crate::session::Session;
+use crate::text::toml_string;
+
+const DEFAULT: &str = include_str!("storm/default.toml");
 /// The comments in `default.toml` that start all of its faults, and those that need several hosts.
 const ALL_FAULTS: &str = "# Faults on any number of hosts.";
 const CLUSTER_FAULTS: &str = "# Faults between two or more hosts.";
 /// The time from boot to the first request, as `default.toml` assumes it.
 const CLIENT_DELAY: Duration = Duration::from_secs(1);
 
+/// A protocol that the built-in clients speak.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Protocol {
+    /// SET and GET.
+    Redis,
+    /// set and get.
+    Memcached,
+    /// PUT /KEY with the value as body, and GET /KEY.
+    Http,
+}
+
+/// A program and how to test it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Storm {
+    /// The program and its arguments; never empty.
+    command: Vec<String>,
+    /// The number of hosts.
+    pub hosts: u64,
+    /// The command of all hosts but the first, if it differs.
+    pub others: Option<String>,
+    /// Environment variables, as `NAME=VALUE`.
+    pub env: Vec<String>,
+    /// Files to copy onto each disk, as `SOURCE:DESTINATION`.
+    pub files: Vec<String>,
+    /// Whether fsync guarantees only what POSIX requires, and not what ext4 does.
+    pub posix_journal: bool,
+    /// The protocol of the built-in clients; by default it follows from the program's name.
+    pub speaks: Option<Protocol>,
+    /// The program's port; by default it follows from its name or its arguments.
+    pub port: Option<u16>,
+    /// A command that replaces the built-in clients.
+    pub client: Option<String>,
+    /// The number of concurrent clients; by default 4 built-in ones, or one command.
+    pub clients: Option<u64>,
+    /// How long clients send requests, in virtual time.
+    pub duration: Duration,
+    /// Whether to inject only the final fault.
+    pub calm: bool,
+    /// Whether to skip the check `linearizable`.
+    pub allow_stale_reads: bool,
+    /// Keys of `[check]` with their values.
+    pub check_settings: Vec<(&'static str, String)>,
+}
+
 /// A server that is known by name.
 struct Known {
     name: &'static str,
-    speaks: Speaks,
+    speaks: Protocol,
     port: u16,
     /// An option that it needs before it serves other hosts, with its value.
     option: Option<[&'static str; 2]>,
@@ -29,14 +78,61 @@ struct Known {
 
 const UNPROTECTED: Option<[&str; 2]> = Some(["--protected-mode", "no"]);
 const KNOWN: &[Known] = &[
-    Known { name: "redis-server", speaks: Speaks::Redis, port: 6379, option: UNPROTECTED },
-    Known { name: "valkey-server", speaks: Speaks::Redis, port: 6379, option: UNPROTECTED },
-    Known { name: "memcached", speaks: Speaks::Memcached, port: 11211, option: None },
+    Known { name: "redis-server", speaks: Protocol::Redis, port: 6379, option: UNPROTECTED },
+    Known { name: "valkey-server", speaks: Protocol::Redis, port: 6379, option: UNPROTECTED },
+    Known { name: "memcached", speaks: Protocol::Memcached, port: 11211, option: None },
 ];
 
-impl Args {
+impl Storm {
+    /// The default test of a program: one host, for 5 s.
+    pub fn new(program: &str, arguments: &[String]) -> Storm {
+        Storm {
+            command: [&[program.to_string()], arguments].concat(),
+            hosts: 1,
+            others: None,
+            env: Vec::new(),
+            files: Vec::new(),
+            posix_journal: false,
+            speaks: None,
+            port: None,
+            client: None,
+            clients: None,
+            duration: Duration::from_secs(5),
+            calm: false,
+            allow_stale_reads: false,
+            check_settings: Vec::new(),
+        }
+    }
+
+    /// Checks that the program exists, and writes the scenario to `path` or to the session's state directory.
+    /// Returns the file's path, as [`Session::scenario`] takes it.
+    pub fn save(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
+        programs::find(&quoted(&self.command[0])).map_err(Error::data)?;
+        self.placeholder_notes().iter().for_each(|note| session.note(note));
+        if self.others.is_some() && self.hosts == 1 {
+            session.note("note: --others has no effect on one host; add --hosts\n");
+        }
+        let text = self.scenario()?;
+        let path = match path {
+            Some(path) => path.to_path_buf(),
+            None => {
+                let directory = session.state("storms");
+                std::fs::create_dir_all(&directory)
+                    .map_err(|error| Error::io(&directory, &error))?;
+                // Outside a project, all storms share one directory. The hash keeps a printed command valid.
+                let mark = match session.library.root() {
+                    Some(_) => String::new(),
+                    None => format!("-{}", &short_hash(text.as_bytes())[..8]),
+                };
+                directory.join(format!("{}{mark}.toml", self.name()))
+            }
+        };
+        write_atomically(&path, &text)?;
+        Ok(relative(&path))
+    }
+
     /// The program's file name.
-    pub(super) fn name(&self) -> &str {
+    fn name(&self) -> &str {
         self.command[0].rsplit('/').next().unwrap_or(&self.command[0])
     }
 
@@ -45,7 +141,7 @@ impl Args {
     }
 
     /// A note for each word that looks like a mistyped placeholder.
-    pub(super) fn placeholder_notes(&self) -> Vec<String> {
+    fn placeholder_notes(&self) -> Vec<String> {
         let known = ["id", "host", "hosts", "peers", "here"];
         let braced =
             self.command.iter().chain(&self.client).flat_map(|word| word.split('{').skip(1));
@@ -60,7 +156,7 @@ impl Args {
     }
 
     /// The text of the scenario.
-    pub(super) fn scenario(&self) -> Result<String, Error> {
+    fn scenario(&self) -> Result<String, Error> {
         let duration = host::unit::show(CLIENT_DELAY + self.duration);
         let end =
             if self.calm { Some(ALL_FAULTS) } else { (self.hosts == 1).then_some(CLUSTER_FAULTS) };
@@ -86,14 +182,11 @@ impl Args {
             ("others", self.others.clone().unwrap_or_default()),
             ("env", line(&mut self.env.iter().map(String::as_str))),
             ("files", line(&mut self.files.iter().map(String::as_str))),
-            (
-                "journal",
-                if self.journal == Journal::Posix { "posix".into() } else { String::new() },
-            ),
+            ("journal", if self.posix_journal { "posix".into() } else { String::new() }),
         ];
         let head =
             format!("[cluster]\nnode = \"program\"\nhosts = {}\n\n[cluster.config]\n", self.hosts);
-        head + &assignments(settings)
+        head + &assignments(&settings)
     }
 
     fn workload(&self) -> Result<String, Error> {
@@ -122,14 +215,13 @@ impl Args {
 
     fn checks(&self) -> String {
         let mut always = vec!["\"acked_durable\""];
-        always.extend((!self.checks.allow_stale_reads).then_some("\"linearizable\""));
+        always.extend((!self.allow_stale_reads).then_some("\"linearizable\""));
         always.extend(self.client.is_some().then_some("\"command_succeeds\""));
-        let settings = self.checks.settings().map(|(key, value)| (key, value.unwrap_or_default()));
-        format!("[check]\nalways = [{}]\n{}", always.join(", "), assignments(settings))
+        format!("[check]\nalways = [{}]\n{}", always.join(", "), assignments(&self.check_settings))
     }
 
     /// The built-in clients' protocol and port.
-    fn protocol(&self) -> Result<(Speaks, u16), Error> {
+    fn protocol(&self) -> Result<(Protocol, u16), Error> {
         let speaks = self.speaks.or(self.known().map(|known| known.speaks));
         let typed = self.command.iter().position(|word| word == "--port" || word == "-p");
         let typed = typed.and_then(|at| self.command.get(at + 1)?.parse().ok());
@@ -147,7 +239,7 @@ impl Args {
 }
 
 /// A line of TOML for each value that is not empty.
-fn assignments<const N: usize>(settings: [(&str, String); N]) -> String {
+fn assignments(settings: &[(&str, String)]) -> String {
     let set = settings.iter().filter(|(_, value)| !value.is_empty());
     set.map(|(key, value)| format!("{key} = {}\n", toml_string(value))).collect()
 }

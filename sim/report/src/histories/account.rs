@@ -1,27 +1,16 @@
-//! What is said of one history: its answer in JSON, and for people the account of a violated one, with the
-//! operations around the failure in rows and as a picture, and what the failing one could have answered.
+//! The account of a violated history: the operations around the failure, in rows and as a picture, and what
+//! the failing operation could have returned.
 //! Whatever comes from the file is shortened, and its control characters are spelled out.
 
-use ::judge::recorded::{self, Bar, Report, Violation, picture, tame};
-use ::judge::{Account, Content, History, Judgement, Op, account, kafka};
-use serde_json::{Value, json};
+use judge::recorded::{self, Bar, Violation, picture, tame};
+use judge::{Account, Content, History, Judgement, Op, account};
+use serde_json::Value;
 
-use report::table::{short, table};
-use report::terminal::Paint;
+use crate::table::{short, table};
+use crate::terminal::Paint;
 
 /// Anomalies that an account lists.
 const LISTED: usize = 8;
-
-/// The answer to a line, for machines.
-pub(super) fn answer(history: &History, judgement: &Judgement) -> Value {
-    json!({
-        "id": history.id,
-        "verdict": judgement.verdict.word(),
-        "prefix_events": judgement.prefix_events,
-        "op": judgement.op,
-        "anomalies": kafka::names(&judgement.anomalies),
-    })
-}
 
 /// An id as people write it.
 pub(super) fn plain(id: &Value) -> String {
@@ -29,7 +18,7 @@ pub(super) fn plain(id: &Value) -> String {
 }
 
 /// The account of a violated history.
-pub(super) fn told(history: &History, judgement: &Judgement) -> String {
+pub(super) fn of_judgement(history: &History, judgement: &Judgement) -> String {
     let mut text = format!("\n{}\n", Paint::stdout().bold(&tame(&plain(&history.id), usize::MAX)));
     match (&history.content, &judgement.failure) {
         (Content::Parts(parts), Some(failure)) => {
@@ -64,23 +53,8 @@ pub(super) fn told(history: &History, judgement: &Judgement) -> String {
     text
 }
 
-/// The answer to a history of another kind: the same fields, and more.
-pub(super) fn reported(id: &Value, report: &Report) -> Value {
-    let violation = report.violation.as_ref();
-    json!({
-        "id": id,
-        "verdict": report.verdict,
-        "prefix_events": violation.map(|v| v.prefix_events),
-        "op": violation.map(|v| &v.op),
-        "anomalies": violation.map_or(&[][..], |v| &v.anomalies),
-        "model": report.model.word(),
-        "line": violation.and_then(|v| v.line),
-        "notes": report.notes,
-    })
-}
-
-/// Its account.
-pub(super) fn violated(id: &Value, violation: &Violation) -> String {
+/// The account of a violation in a recorded history.
+pub(super) fn of_violation(id: &Value, violation: &Violation) -> String {
     let Violation { prefix_events, line, key, around, more, lines, .. } = violation;
     let mut text = format!("\n{}\n", Paint::stdout().bold(&tame(&plain(id), usize::MAX)));
     let line = line.map_or(String::new(), |line| format!(", up to line {line}"));
@@ -132,12 +106,15 @@ fn drawn(bars: &[Bar]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use kernel::histories::Event;
 
-    fn judged(line: &str) -> (Value, String) {
-        let history = ::judge::parse(line).expect("a history");
-        let judgement = history.judge(::judge::BUDGET);
-        (answer(&history, &judgement), told(&history, &judgement))
+    use super::*;
+    use crate::histories::json::json;
+
+    fn judged(line: &str) -> (String, String) {
+        let history = judge::parse(line).expect("a history");
+        let judgement = history.judge(judge::BUDGET);
+        (json(Event::Judged(&history, &judgement)), of_judgement(&history, &judgement))
     }
 
     const STALE: &str = r#"{"id": "stale", "model": "register", "init": 1, "nil_read": "absent", "ops": [
@@ -148,10 +125,9 @@ mod tests {
     #[test]
     fn a_stale_read_is_shown_with_what_it_could_have_found() {
         let (answer, told) = judged(STALE);
-        let expected = json!({
-            "id": "stale", "verdict": "violated", "prefix_events": 4, "op": "b", "anomalies": []
-        });
-        assert_eq!(answer, expected);
+        let expected =
+            r#"{"anomalies":[],"id":"stale","op":"b","prefix_events":4,"verdict":"violated"}"#;
+        assert_eq!(answer.trim_end(), expected);
         assert!(told.contains("!  2..3  2  b  read -> 1"), "{told}");
         assert!(told.contains("possible was: read -> 2"), "{told}");
         assert!(told.contains("= read -> 1 ="), "{told}");

@@ -1,0 +1,52 @@
+//! Parsers of flag values. A seed is a decimal or `0x` number; seeds are a half-open range `A..B`.
+
+use host::unit::{Ratio, Size};
+pub use kernel::changes::parse_setting as setting;
+pub use kernel::seeds::{seed, seeds};
+
+/// Parses a size from 64 MiB up: less is not enough to begin with.
+pub fn size(text: &str) -> Result<Size, String> {
+    match host::unit::parse_size(text)? {
+        Size(bytes) if bytes < 64 << 20 => Err(format!("`{text}` is too little; from 64MiB up")),
+        size => Ok(size),
+    }
+}
+
+/// Parses a share of the seeds.
+pub fn share(text: &str) -> Result<Ratio, String> {
+    host::unit::parse_ratio(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn seeds_are_half_open_and_never_empty() {
+        assert_eq!(seeds("0..200"), Ok(0..200));
+        assert_eq!(seeds("0x10..0x20"), Ok(16..32));
+        assert_eq!(seeds("1_000..2_000"), Ok(1000..2000));
+        assert!(seeds("5..5").unwrap_err().contains("no seed"));
+        assert!(seeds("9..5").unwrap_err().contains("no seed"));
+        assert!(seeds("0..=5").unwrap_err().contains("half-open"));
+        assert!(seeds("7").unwrap_err().contains("0..200"));
+        assert!(seeds("0..-1").is_err());
+        assert!(seed("18446744073709551616").is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn no_range_panics(text in ".{0,30}") {
+            let _ = seeds(&text);
+            let _ = setting(&text);
+        }
+
+        #[test]
+        fn every_range_survives_printing(a in 0..u64::MAX, n in 1u64..1_000_000) {
+            let range = a..a.saturating_add(n);
+            prop_assert_eq!(seeds(&format!("{}..{}", range.start, range.end)), Ok(range));
+        }
+    }
+}

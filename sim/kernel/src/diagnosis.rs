@@ -1,0 +1,56 @@
+//! When a read after the final fault shows a failure, finds out whether that fault or an earlier step lost the
+//! data. The seed is replayed without the final fault, which changes nothing before it.
+
+use std::sync::Arc;
+
+use seed::check::FinalFault;
+use seed::history::Trace;
+use seed::outcome::{Examined, Verdict, Violation};
+use seed::run::Options;
+use seed::scenario::Scenario;
+
+use crate::changes::Changes;
+use crate::error::Error;
+use crate::session::Session;
+
+/// The result of the replay without the final fault.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Diagnosis {
+    /// The final fault of the original run: a power loss or a crash.
+    pub final_fault: FinalFault,
+    /// The verdict of the replay.
+    pub verdict: Verdict,
+    /// The replay's violation of the check that the original run violated first, if any.
+    pub violation: Option<Violation>,
+}
+
+/// Runs a seed. The caller provides it, and so can show progress.
+pub type Examine<'a> = &'a dyn Fn(&Arc<Scenario>, &Options) -> Result<Examined, Error>;
+
+/// Diagnoses `run`, a run of the scenario `asked` with these `changes`. `None`, without a replay, unless a
+/// read after a final fault shows its failure.
+pub fn diagnose(
+    session: &Session,
+    asked: &str,
+    changes: &Changes,
+    run: &Examined,
+    examine: Examine<'_>,
+) -> Result<Option<Diagnosis>, Error> {
+    let is_final = run.evidence.operations.iter().any(|op| op.blamed && op.is_final);
+    if !is_final || run.outcome.class.is_none() {
+        return Ok(None);
+    }
+    let final_fault = session.scenario(asked, &changes.sets)?.check_settings().final_fault;
+    if !matches!(final_fault, FinalFault::PowerLoss | FinalFault::Crash) {
+        return Ok(None);
+    }
+    let mut sets = changes.sets.clone();
+    sets.push(("check.final_fault".to_string(), "none".to_string()));
+    let scenario = session.scenario(asked, &sets)?;
+    let options = session.options(&scenario, Some(run.outcome.seed), changes, Trace::Off)?;
+    let replay = examine(&scenario, &options)?.outcome;
+    let check = run.outcome.violations.first().map(|violation| &violation.check);
+    let violation = replay.violations.into_iter().find(|v| Some(&v.check) == check);
+    Ok(Some(Diagnosis { final_fault, verdict: replay.verdict, violation }))
+}

@@ -1,0 +1,81 @@
+//! Finds where two runs diverge. Each is a seed to run, or the entries of a [trace file](crate::trace_file).
+//!
+//! The checkpoints of two digests locate the first difference, and both seeds are then run again to record
+//! the entries around it. Hosts are matched by name. Not supported: recognising that a host does the same in
+//! both runs, only later.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use seed::digest::Entry;
+use seed::outcome::{Outcome, exit};
+use seed::run::{Options, run};
+use seed::scenario::Scenario;
+
+use crate::error::Error;
+use crate::session::Session;
+use crate::verify::{Parting, Print, compare, part};
+
+/// One of the two runs.
+#[non_exhaustive]
+pub enum Side {
+    /// A seed to run.
+    Seed(Arc<Scenario>, Box<Options>),
+    /// All entries of a recorded run.
+    Recorded(Vec<Entry>),
+}
+
+/// The result of [`diff`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DiffResult {
+    /// The number of entries in each run.
+    pub totals: [u64; 2],
+    /// Where the runs diverge; `None` if they are the same.
+    pub parting: Option<Parting>,
+}
+
+impl DiffResult {
+    /// 0 if the runs are the same, else 4.
+    pub fn exit_code(&self) -> i32 {
+        if self.parting.is_some() { exit::NONDETERMINISM } else { exit::OK }
+    }
+}
+
+/// Compares two runs.
+pub fn diff(session: &Session, a: Side, b: Side) -> Result<DiffResult, Error> {
+    let window = match (a.outcome(session)?, b.outcome(session)?) {
+        (Some(a), Some(b)) => match compare(&Print::from(&a), &Print::from(&b)) {
+            Some(difference) => difference.window,
+            None => return Ok(DiffResult { totals: [a.events, b.events], parting: None }),
+        },
+        _ => 0..u64::MAX,
+    };
+    let (a, total_a) = a.entries(session, window.clone())?;
+    let (b, total_b) = b.entries(session, window)?;
+    Ok(DiffResult { totals: [total_a, total_b], parting: part(&a, &b) })
+}
+
+impl Side {
+    /// The outcome of a seed, without entries.
+    fn outcome(&self, session: &Session) -> Result<Option<Outcome>, Error> {
+        let Side::Seed(scenario, options) = self else { return Ok(None) };
+        let options = Options { window: 0..0, ..(**options).clone() };
+        run(scenario, session.registry, &options).map(Some).map_err(Error::data)
+    }
+
+    /// The entries in `window`, or all that were recorded, and the number of entries in the whole run.
+    fn entries(self, session: &Session, window: Range<u64>) -> Result<(Vec<Entry>, u64), Error> {
+        match self {
+            Side::Seed(scenario, options) => {
+                let options = Options { window, ..*options };
+                let outcome = run(&scenario, session.registry, &options).map_err(Error::data)?;
+                Ok((outcome.entries, outcome.events))
+            }
+            Side::Recorded(entries) => {
+                let total = entries.len() as u64;
+                Ok((entries, total))
+            }
+        }
+    }
+}

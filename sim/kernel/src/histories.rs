@@ -1,0 +1,43 @@
+//! Reads histories that were recorded elsewhere, and has the crate `judge` check them. A file from Jepsen,
+//! Maelstrom or porcupine is one history; a JSONL file has one on each line. Files may be gzipped, and the
+//! path `-` is stdin.
+
+mod reading;
+mod source;
+mod tally;
+mod watch;
+
+use std::path::Path;
+use std::time::Duration;
+
+use judge::recorded::Options;
+
+use crate::error::Error;
+use reading::Reading;
+pub use tally::{Event, Tally};
+
+/// Checks the histories of a file. Each verdict is added to `tally` and passed to `on_event` immediately.
+pub fn check(
+    path: &Path,
+    options: &Options,
+    tally: &mut Tally,
+    on_event: &mut dyn FnMut(Event<'_>),
+) -> Result<(), Error> {
+    let mut reading = Reading::new(path, options, tally, on_event);
+    for line in source::lines(path, None)? {
+        reading.line(line?)?;
+    }
+    reading.end(true)
+}
+
+/// Like [`check`], for a file that is still being written. Returns at the first violation that no later line
+/// can undo, when the history ends, or when the file has not grown for `idle`.
+pub fn follow(
+    path: &Path,
+    idle: Duration,
+    options: &Options,
+    tally: &mut Tally,
+    on_event: &mut dyn FnMut(Event<'_>),
+) -> Result<(), Error> {
+    watch::watch(path, idle, Reading::new(path, options, tally, on_event))
+}

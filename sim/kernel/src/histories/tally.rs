@@ -1,0 +1,75 @@
+//! The verdict on each history, and their totals.
+
+use judge::recorded::Report;
+use judge::{History, Judgement, Ruling};
+use seed::outcome::exit;
+use serde_json::Value;
+
+/// What reading a file yields.
+#[derive(Clone, Copy, Debug)]
+pub enum Event<'a> {
+    /// The verdict on a JSONL line of a register, key-value, log or kafka model.
+    Judged(&'a History, &'a Judgement),
+    /// The verdict on any other history, with its id: the file's name, or whatever JSON its line gives.
+    Reported(&'a Value, &'a Report),
+    /// A JSONL line that could not be read: its position and the reason. The other lines are still checked.
+    BadLine(&'a str),
+}
+
+/// The number of histories, by verdict.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Tally {
+    /// All histories.
+    pub judged: usize,
+    /// Those that satisfy a property weaker than linearizability, and were checked for no more.
+    pub valid: usize,
+    /// Those with a violation.
+    pub violated: usize,
+    /// Those without a verdict.
+    pub unknown: usize,
+    /// JSONL lines that could not be read.
+    pub bad: usize,
+}
+
+impl Tally {
+    pub(super) fn add(&mut self, event: Event<'_>) {
+        match event {
+            Event::Judged(_, judgement) => self.count(judgement.verdict),
+            Event::Reported(_, report) => {
+                self.count(report.ruling);
+                self.valid += usize::from(report.verdict != report.ruling.word());
+            }
+            Event::BadLine(_) => self.bad += 1,
+        }
+    }
+
+    fn count(&mut self, ruling: Ruling) {
+        self.judged += 1;
+        self.violated += usize::from(ruling == Ruling::Violated);
+        self.unknown += usize::from(ruling == Ruling::Unknown);
+    }
+
+    /// The lowest non-zero exit code that applies.
+    pub fn exit_code(&self) -> i32 {
+        match (self.violated, self.unknown, self.bad) {
+            (1.., ..) => exit::SAFETY,
+            (_, 1.., _) => exit::VACUOUS,
+            (.., 1..) => exit::DATA,
+            _ => exit::OK,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_code_wins() {
+        let code = |violated, unknown, bad| {
+            Tally { violated, unknown, bad, ..Tally::default() }.exit_code()
+        };
+        assert_eq!([code(0, 0, 0), code(0, 0, 2), code(0, 1, 2), code(1, 1, 2)], [0, 65, 6, 1]);
+    }
+}

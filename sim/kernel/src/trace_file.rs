@@ -1,0 +1,89 @@
+//! Trace files, which `run --keep-trace` writes and `diff` reads: one line of JSON per entry of the digest.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+
+use host::text;
+use seed::digest::Entry;
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::files::write_atomically;
+use crate::json;
+
+/// An [`Entry`] as it is written in JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TraceLine {
+    n: u64,
+    at_ns: u64,
+    host: String,
+    text: String,
+    /// In hexadecimal.
+    state: String,
+}
+
+impl TraceLine {
+    /// The line of this entry.
+    pub fn of(entry: &Entry) -> TraceLine {
+        TraceLine {
+            n: entry.number,
+            at_ns: entry.at,
+            host: entry.host.clone(),
+            text: entry.text.clone(),
+            state: format!("{:032x}", entry.state),
+        }
+    }
+
+    /// `None` if the state is not a hexadecimal number.
+    pub(crate) fn into_entry(self) -> Option<Entry> {
+        let state = u128::from_str_radix(&self.state, 16).ok()?;
+        Some(Entry { number: self.n, at: self.at_ns, host: self.host, text: self.text, state })
+    }
+}
+
+/// Writes a trace file.
+pub fn write(path: &Path, entries: &[Entry]) -> Result<(), Error> {
+    let text: String = entries.iter().map(|entry| json::line(&TraceLine::of(entry))).collect();
+    write_atomically(path, &text)
+}
+
+/// Reads a trace file, which must not be empty.
+pub fn read(path: &Path) -> Result<Vec<Entry>, Error> {
+    let file = File::open(path).map_err(|e| Error::io(path, &e))?;
+    let lines = text::decoded(BufReader::new(file)).map_err(|e| Error::input(path, &e))?.lines();
+    let mut entries = Vec::new();
+    for (i, line) in lines.enumerate() {
+        let line = line.map_err(|e| Error::input(path, &e))?;
+        let Some(entry) = parse(&line) else {
+            let text = format!("{}:{}: not a line of a trace file", path.display(), i + 1);
+            return Err(Error::data(text));
+        };
+        entries.push(entry);
+    }
+    if entries.is_empty() {
+        return Err(Error::data(format!("{}: holds no entry", path.display())));
+    }
+    Ok(entries)
+}
+
+fn parse(line: &str) -> Option<Entry> {
+    serde_json::from_str::<TraceLine>(line).ok()?.into_entry()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn an_entry_survives_its_file(
+            number: u64, at: u64, host in ".{0,9}", text in ".{0,40}", state: u128,
+        ) {
+            let one = Entry { number, at, host, text, state };
+            prop_assert_eq!(parse(&json::line(&TraceLine::of(&one))), Some(one));
+        }
+    }
+}

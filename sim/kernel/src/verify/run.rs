@@ -1,0 +1,108 @@
+//! Runs a seed three times. All runs must have the same digest, and the two in this process the same canary
+//! of hash order. Runs that differ are repeated to record the entries around the first difference.
+//!
+//! Not detected: nondeterminism without an effect, such as a clock that is read and not used. The lints in
+//! `nodes/clippy.toml` cover that.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use seed::history::Trace;
+use seed::outcome::exit;
+use seed::run::{Options, run};
+use seed::scenario::Scenario;
+
+use super::compare::{Difference, Parting, Print, compare, part};
+use super::witness::Witness;
+use crate::changes::Changes;
+use crate::error::Error;
+use crate::session::Session;
+
+/// The result of [`verify`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct VerifyResult {
+    /// The scenario's name.
+    pub scenario: String,
+    /// The seed.
+    pub seed: u64,
+    /// The digest of the first run.
+    pub digest: String,
+    /// Entries in that digest.
+    pub events: u64,
+    /// How another run differs from the first; `None` if all are the same.
+    pub mismatch: Option<Mismatch>,
+}
+
+impl VerifyResult {
+    /// 0 if the runs are the same, else 4.
+    pub fn exit_code(&self) -> i32 {
+        if self.mismatch.is_some() { exit::NONDETERMINISM } else { exit::OK }
+    }
+}
+
+/// Which runs of a seed differ.
+#[derive(Clone, Debug)]
+pub enum Mismatch {
+    /// The hash order canaries of the two runs in this process.
+    HashState {
+        /// Whether they already differed when the runs started.
+        at_start: bool,
+    },
+    /// The two runs in this process.
+    SameProcess(Box<Divergence>),
+    /// The first run and the one in the perturbed process.
+    PerturbedProcess(Box<Divergence>),
+}
+
+/// How two runs differ.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Divergence {
+    /// How their digests differ.
+    pub difference: Difference,
+    /// Where their entries diverged when the runs were repeated; `None` if they did not.
+    pub parting: Option<Parting>,
+}
+
+/// Verifies a seed of `scenario`, which was loaded from the name or path `asked` with these `changes`.
+///
+/// The child process is this executable, started with the arguments `witness ASKED --seed N`. It has to
+/// answer by printing the result of [`witness`](super::witness()), as the command line does.
+pub fn verify(
+    session: &Session,
+    asked: &str,
+    scenario: &Arc<Scenario>,
+    seed: Option<u64>,
+    changes: &Changes,
+) -> Result<VerifyResult, Error> {
+    let options = session.options(scenario, seed, changes, Trace::Off)?;
+    let seed = options.seed;
+    let here = |window: &Range<u64>| {
+        let options = Options { window: window.clone(), ..options.clone() };
+        run(scenario, session.registry, &options).map_err(Error::data)
+    };
+    let child = Witness::spawn(asked, seed, changes, &(0..0))?;
+    let first = here(&(0..0))?;
+    let second = here(&(0..0))?;
+    let perturbed = child.wait()?;
+    let mismatch = if first.canary != second.canary {
+        Some(Mismatch::HashState { at_start: first.canary.0 != second.canary.0 })
+    } else if let Some(difference) = compare(&Print::from(&first), &Print::from(&second)) {
+        let parting = part(&here(&difference.window)?.entries, &here(&difference.window)?.entries);
+        Some(Mismatch::SameProcess(Box::new(Divergence { difference, parting })))
+    } else if let Some(difference) = compare(&Print::from(&first), &perturbed.print) {
+        let child = Witness::spawn(asked, seed, changes, &difference.window)?;
+        let parting = part(&here(&difference.window)?.entries, &child.wait()?.entries);
+        Some(Mismatch::PerturbedProcess(Box::new(Divergence { difference, parting })))
+    } else {
+        None
+    };
+    Ok(VerifyResult {
+        scenario: first.scenario,
+        seed,
+        digest: first.digest,
+        events: first.events,
+        mismatch,
+    })
+}

@@ -1,0 +1,143 @@
+//! A run in a perturbed child process, and the parent's handle on it. Everything but the seed differs from
+//! the parent's runs: the heap layout, the seeds that ran earlier in the process, the hash keys and, for nodes
+//! that do not record it, the date on the wall clock. The child answers with one JSON object on stdout.
+
+use std::io::Read;
+use std::ops::Range;
+use std::process::{Child, Command, Stdio};
+
+use seed::digest::Entry;
+use seed::history::Trace;
+use seed::outcome::exit;
+use seed::run::{Options, run};
+use serde::{Deserialize, Serialize};
+
+use super::compare::Print;
+use crate::changes::Changes;
+use crate::error::Error;
+use crate::json;
+use crate::session::Session;
+use crate::trace_file::TraceLine;
+
+/// Set in the child's environment, so that a run that reads the environment differs.
+const PERTURB: &str = "WAVETANK_PERTURB";
+
+/// The child's output.
+#[derive(Serialize, Deserialize)]
+struct Answer {
+    digest: String,
+    events: u64,
+    polls: u64,
+    virtual_ns: u64,
+    /// In hexadecimal.
+    checkpoints: Vec<String>,
+    entries: Vec<TraceLine>,
+}
+
+/// The child's side of [`verify`](super::verify): runs the seed in perturbed surroundings, and returns the
+/// line to print. It includes the digest's entries in `window`.
+pub fn witness(
+    session: &Session,
+    asked: &str,
+    seed: u64,
+    changes: &Changes,
+    window: Range<u64>,
+) -> Result<String, Error> {
+    let heap = fragment_heap(seed);
+    let scenario = session.scenario(asked, &changes.sets)?;
+    let options = session.options(&scenario, Some(seed), changes, Trace::Off)?;
+    for other in [seed ^ 0x5555, seed.wrapping_add(1)] {
+        let before = Options { seed: other, perturbed: true, ..options.clone() };
+        run(&scenario, session.registry, &before).map_err(Error::data)?;
+    }
+    let options = Options { perturbed: true, other_wall: !scenario.dated, window, ..options };
+    let outcome = run(&scenario, session.registry, &options).map_err(Error::data)?;
+    drop(heap);
+    Ok(json::line(&Answer {
+        digest: outcome.digest,
+        events: outcome.events,
+        polls: outcome.polls,
+        virtual_ns: outcome.virtual_ns,
+        checkpoints: outcome.checkpoints.iter().map(|c| format!("{c:x}")).collect(),
+        entries: outcome.entries.iter().map(TraceLine::of).collect(),
+    }))
+}
+
+/// Allocates blocks of odd sizes with holes between them, so that later allocations get other addresses.
+fn fragment_heap(seed: u64) -> Vec<Vec<u8>> {
+    let size = |i: u64| (i.wrapping_mul(2_654_435_761) ^ seed) % 8_191 + 1;
+    let blocks = (0..4_096u64).map(|i| vec![i as u8; size(i) as usize]);
+    blocks.enumerate().filter(|(i, _)| i % 3 != 0).map(|(_, block)| block).collect()
+}
+
+/// A running child process.
+pub(super) struct Witness(Child);
+
+/// The run of a child process.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct PerturbedRun {
+    pub print: Print,
+    /// The requested entries of the digest.
+    pub entries: Vec<Entry>,
+}
+
+impl Witness {
+    pub fn spawn(
+        asked: &str,
+        seed: u64,
+        changes: &Changes,
+        window: &Range<u64>,
+    ) -> Result<Witness, Error> {
+        let io = |e: std::io::Error| Error::new(exit::IO, format!("child process: {e}"));
+        let mut command = Command::new(std::env::current_exe().map_err(io)?);
+        command.args(["witness", asked, "--seed", &seed.to_string()]);
+        if !window.is_empty() {
+            command.args(["--window", &format!("{}..{}", window.start, window.end)]);
+        }
+        command.args(changes.arguments()).env(PERTURB, "1");
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::inherit());
+        command.spawn().map(Witness).map_err(io)
+    }
+
+    pub fn wait(self) -> Result<PerturbedRun, Error> {
+        let Witness(mut child) = self;
+        let failure = |text: String| Error::new(exit::LIMIT, text);
+        let mut text = String::new();
+        let read_all = child.stdout.take().expect("piped").read_to_string(&mut text);
+        let status = child.wait().map_err(|e| failure(format!("child process: {e}")))?;
+        read_all.map_err(|e| failure(format!("child process: {e}")))?;
+        if !status.success() {
+            return Err(failure(format!("the perturbed run's process died: {status}")));
+        }
+        parse(&text)
+            .ok_or_else(|| failure("the perturbed run's process said nothing of use".into()))
+    }
+}
+
+fn parse(text: &str) -> Option<PerturbedRun> {
+    let answer: Answer = serde_json::from_str(text).ok()?;
+    let checkpoints = answer.checkpoints.iter().map(|c| u128::from_str_radix(c, 16).ok());
+    let print = Print {
+        digest: answer.digest,
+        checkpoints: checkpoints.collect::<Option<_>>()?,
+        events: answer.events,
+        effort: (answer.polls, answer.virtual_ns),
+    };
+    let entries = answer.entries.into_iter().map(TraceLine::into_entry).collect::<Option<_>>()?;
+    Some(PerturbedRun { print, entries })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_malformed_answer_is_rejected() {
+        assert_eq!(parse(""), None);
+        assert_eq!(parse("{\"digest\":\"00\"}"), None);
+        let text = r#"{"digest": "00", "events": 2, "polls": 3, "virtual_ns": 4,
+            "checkpoints": ["ff"], "entries": []}"#;
+        let seen = parse(text).unwrap();
+        assert_eq!((seen.print.checkpoints, seen.print.events), (vec![255], 2));
+    }
+}

@@ -1,0 +1,56 @@
+//! The output of `check-program`: the unsupported syscalls that a program and its libraries may make.
+
+use std::path::Path;
+
+use programs::Report;
+use serde::Serialize;
+
+use crate::table::table;
+
+/// The findings about the program at `path`, as text.
+pub fn text(path: &Path, report: &Report) -> String {
+    let shown = path.display();
+    let libraries = report.files.len() - 1;
+    let mut text =
+        format!("{shown}: {} imported functions, {libraries} libraries\n", report.functions);
+    if report.gaps.is_empty() {
+        text += "  every system call that was found in them has an answer\n";
+    } else {
+        text += "  system calls that it may make and that have no answer:\n";
+        let rows = report.gaps.iter().map(|gap| {
+            let by = gap.by.as_ref().map_or("by itself".to_string(), |by| format!("by {by}()"));
+            vec![gap.call.to_string(), by, gap.file.display().to_string()]
+        });
+        text += &table(rows.collect(), 4, None);
+        text += "  a program can often do without; a run in which one is made is no pass\n";
+    }
+    text
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    program: String,
+    functions: usize,
+    gaps: Vec<Gap<'a>>,
+}
+
+#[derive(Serialize)]
+struct Gap<'a> {
+    call: &'a str,
+    by: Option<&'a str>,
+    file: &'a Path,
+}
+
+/// The findings about the program at `path`, as one line of JSON.
+pub fn json(path: &Path, report: &Report) -> String {
+    let gaps = report.gaps.iter().map(|gap| Gap {
+        call: gap.call,
+        by: gap.by.as_deref(),
+        file: &gap.file,
+    });
+    kernel::json::line(&Line {
+        program: path.display().to_string(),
+        functions: report.functions,
+        gaps: gaps.collect(),
+    })
+}

@@ -1,0 +1,406 @@
+//! The output of `explain`: what a word means and which parameters it takes. All of it comes from where the word is
+//! declared; nothing is said twice.
+//!
+//! A word that means several things, as an event and a setting of the same name, is explained as each of
+//! them. A word that is none is wrong usage, and the answer names the nearest ones.
+
+use std::collections::BTreeSet;
+
+use host::settings::{Field, longer, nearest};
+use host::text::is_toml;
+use kernel::claims::accept::Verdict;
+use kernel::claims::{Provenance, Role};
+use kernel::doc::{Doc, Value};
+use kernel::error::Error;
+use kernel::event::ClientEvent;
+use kernel::registry::{self, Boot, Registry};
+use kernel::scenario::Scenario;
+use kernel::scenario::keys::tables;
+use kernel::session::Session;
+use kernel::study::Study;
+use kernel::study::column::Per;
+
+use crate::glossary::{KINDS, Meaning};
+use crate::table::{row, short, table, wrapped};
+use crate::terminal::Paint;
+
+/// How many words an unknown one may have meant.
+const NEAREST_MAX: usize = 5;
+
+/// Whom a fault's `on` may select, as `Selector` says it.
+static SELECTORS: [(&str, &str); 7] = [
+    (
+        "leader",
+        "The host that says it leads, latest; nobody if none does. Of brokers that is the controller: \
+         whoever leads a partition is `there` at an event of its leader's, such as `produce_acked`.",
+    ),
+    ("follower", "A live host that does not lead, drawn."),
+    ("one", "A live host, drawn."),
+    ("minority", "Less than half of the hosts, drawn, as many as possible."),
+    ("majority", "More than half of the hosts, drawn, as few as possible."),
+    ("each", "Every live host at once."),
+    ("there", "The host on which the event happened that the fault waited for."),
+];
+
+/// What rows of reports are labelled with.
+static CLAIM_WORDS: [(&str, &[Meaning]); 3] = [
+    ("role of a claim", &Role::WORDS),
+    ("verdict on a claim", &Verdict::WORDS),
+    ("provenance of a report's figure", &Provenance::WORDS),
+];
+
+/// What is said of a word.
+#[derive(Clone, Default)]
+struct Entry {
+    kind: String,
+    word: &'static str,
+    about: String,
+    fields: Vec<Field>,
+    /// Below all that.
+    more: String,
+}
+
+/// Every meaning of the word `asked`; an error with suggestions if it has none.
+pub fn text(session: &Session, asked: &str) -> Result<String, Error> {
+    // As it is printed, or as `show` and messages have it: a key with its table before it.
+    let typed = match asked.rsplit_once('.') {
+        Some((table, key)) if !table.ends_with('.') && !is_toml(asked) => key,
+        _ => asked,
+    };
+    let lower = typed.to_lowercase();
+    let printed_large = !is_toml(typed) && !typed.chars().any(char::is_lowercase);
+    let word = if printed_large { lower.as_str() } else { typed };
+    let names = session.library.scenario_names();
+    let paint = Paint::stdout();
+    let all = [entries(session.registry), others(session.registry)].concat();
+    let mut told: Vec<String> =
+        all.iter().filter(|entry| entry.word == word).map(|entry| entry.told(paint)).collect();
+    told.extend(settings(session.registry, word, paint));
+    let mut text = told.join("\n");
+    if names.iter().any(|n| n == word) || is_toml(word) {
+        text.push_str(&scenario(&*session.scenario(word, &[])?, paint));
+    }
+    let studies = session.library.study_names();
+    if studies.iter().any(|n| n == word) {
+        text.push_str(&study(&session.library.study(word)?, paint));
+    }
+    let profiles = session.library.profile_names();
+    if profiles.iter().any(|n| n == word) {
+        text.push_str(&profile(word, &session.library.profile(word)?, paint));
+    }
+    if text.is_empty() {
+        let mut all: Vec<&str> = all.iter().map(|entry| entry.word).collect();
+        let keys = owners(session.registry).into_iter().flat_map(|owner| owner.1);
+        all.extend(keys.map(|key| key.name));
+        all.extend(names.iter().chain(&studies).chain(&profiles).map(String::as_str));
+        return Err(Error::usage(format!("there is no word `{word}`; {}", meant(word, all))));
+    }
+    Ok(text)
+}
+
+/// What to try instead of a word that is none: the nearest ones first.
+fn meant(word: &str, mut words: Vec<&str>) -> String {
+    let mut near = Vec::new();
+    while let Some(next) = nearest(word, words.iter().copied())
+        && near.len() < NEAREST_MAX
+    {
+        words.retain(|w| *w != next);
+        near.push(format!("`{next}`"));
+    }
+    let longer = longer(word, words).into_iter().map(|w| format!("`{w}`"));
+    near.extend(longer.take(NEAREST_MAX.saturating_sub(near.len())));
+    match near.as_slice() {
+        [] => "`list` names the words there are".to_string(),
+        [one] => format!("did you mean {one}?"),
+        [many @ .., last] => format!("did you mean {} or {last}?", many.join(", ")),
+    }
+}
+
+/// Whatever takes settings: what it is called, and its settings.
+fn owners(registry: &Registry) -> Vec<(String, Vec<Field>)> {
+    let nodes = registry.nodes.iter().map(|w| (w.word, &w.fields));
+    let nodes = nodes.map(|(word, fields)| (format!("`{word}`"), fields.clone()));
+    let loads = registry.workloads.iter().map(|w| (w.word, &w.fields));
+    let loads = loads.map(|(word, fields)| (format!("workload `{word}`"), fields.clone()));
+    let faults = registry.faults.iter().map(|w| (w.word, &w.fields));
+    let faults = faults.map(|(word, fields)| (format!("fault `{word}`"), fields.clone()));
+    let tables = tables().into_iter().map(|(name, keys)| (place(name), keys));
+    nodes.chain(loads).chain(faults).chain(tables).collect()
+}
+
+/// A table of a scenario, as one speaks of it.
+fn place(table: &str) -> String {
+    match table {
+        "" => "every scenario".to_string(),
+        "fault" => "every fault".to_string(),
+        "when" => "the `when` of a fault".to_string(),
+        "workload" | "claim" => format!("every `[[{table}]]`"),
+        name => format!("`[{name}]`"),
+    }
+}
+
+/// The word as a setting of whatever takes it; those of which it says the same share an entry.
+fn settings(registry: &Registry, word: &str, paint: Paint) -> Vec<String> {
+    let mut found: Vec<(Field, Vec<String>)> = Vec::new();
+    for (owner, fields) in owners(registry) {
+        for field in fields.into_iter().filter(|f| f.name == word) {
+            match found.iter_mut().find(|(known, _)| alike(known, &field)) {
+                Some((_, of)) => of.push(owner.clone()),
+                None => found.push((field, vec![owner.clone()])),
+            }
+        }
+    }
+    let entry = |(field, of): &(Field, Vec<String>)| {
+        let head = format!("{}   a setting of {}\n", paint.bold(word), of.join(", "));
+        format!("{head}{}", parameters(std::slice::from_ref(field)))
+    };
+    found.iter().map(entry).collect()
+}
+
+fn alike(a: &Field, b: &Field) -> bool {
+    let key = |f: &Field| (f.about, f.kind, f.default, f.allowed);
+    key(a) == key(b)
+}
+
+/// The registry's words.
+fn entries(registry: &'static Registry) -> Vec<Entry> {
+    let mut all = Vec::new();
+    for node in &registry.nodes {
+        let fields = node.fields.clone();
+        let more = promised(node);
+        all.push(Entry { fields, more, ..plain("node", node.word, node.about) });
+        all.extend(node.plants.iter().map(|(plant, about)| {
+            let about = format!("{about}. A deliberate defect of node `{}`.", node.word);
+            plain("plant", plant, &about)
+        }));
+    }
+    for load in &registry.workloads {
+        let fields = load.fields.clone();
+        all.push(Entry { fields, ..plain("workload", load.word, load.about) });
+    }
+    for fault in &registry.faults {
+        let common = tables().into_iter().find(|(name, _)| *name == "fault").expect("a table").1;
+        let common: Vec<Field> = common.into_iter().filter(|f| f.name != "kind").collect();
+        let more = format!("\n  every fault also takes\n{}", parameters(&common));
+        let fields = fault.fields.clone();
+        all.push(Entry { fields, more, ..plain("fault", fault.word, fault.about) });
+    }
+    for check in &registry.checks {
+        let kind = format!("check, {}", check.claim.word());
+        // A check that must have an argument says so, with an example, when it gets none.
+        let why = (check.make)(None).err();
+        let more = why.map_or(String::new(), |why| format!("\n  argument: {why}\n"));
+        all.push(Entry { more, ..plain(&kind, check.word, check.about) });
+    }
+    all.extend(registry.measures.iter().map(|(name, meaning)| {
+        let use_of = "A scenario prints it first under [measure] columns, and may compare it under \
+                      [shows] symptoms.";
+        plain("measure", name, &format!("{meaning} {use_of}"))
+    }));
+    all
+}
+
+/// A word of which there is only a sentence to be said.
+fn plain(kind: &str, word: &'static str, about: &str) -> Entry {
+    let kind = kind.to_string();
+    let about = about.to_string();
+    Entry { kind, word, about, ..Entry::default() }
+}
+
+/// Words that scenarios, profiles and pages use beside those of the registry.
+fn others(registry: &'static Registry) -> Vec<Entry> {
+    let mut all = Vec::new();
+    for (who, words) in events(registry) {
+        let who = who.join(", ");
+        all.extend(words.into_iter().map(|word| {
+            let about = format!(
+                "Something that happens, recorded by {who}; a fault can wait for it: when = {{ event = \
+                 \"{word}\", nth = 1, after = \"1ms\" }}."
+            );
+            plain("event", word, &about)
+        }));
+    }
+    all.extend(registry.calibrations.iter().map(|work| {
+        let kind = work.kind;
+        let about = work.about;
+        let about =
+            format!("{about} A profile prices it under [cost.{kind}]; `calibrate` measures it.");
+        plain("kind of work", kind, &about)
+    }));
+    all.extend(SELECTORS.iter().map(|(word, about)| {
+        plain("selector", word, &format!("{about} A fault says it as on = \"{word}\"."))
+    }));
+    for (kind, words) in CLAIM_WORDS.iter().chain(KINDS) {
+        all.extend(words.iter().map(|(word, about)| plain(kind, word, about)));
+    }
+    for (name, fields) in tables().into_iter().filter(|(name, _)| !name.is_empty()) {
+        all.push(Entry { fields, ..plain("table of a scenario", name, "It takes these keys.") });
+    }
+    all
+}
+
+/// The plants of a node, and what is checked of it unasked.
+fn promised(node: &registry::Word<Boot>) -> String {
+    let mut text = String::new();
+    if !node.plants.is_empty() {
+        let rows = node.plants.iter().map(|(p, about)| row([p, about])).collect();
+        text.push_str(&format!("\n  plants\n{}", table(rows, 4, None)));
+    }
+    if !node.promises.is_empty() {
+        let promises = wrapped(&node.promises.join(", "), 4, 100);
+        let when = "where a scenario names neither an `always` nor an `eventually`";
+        text.push_str(&format!("\n  checked {when}\n{promises}"));
+    }
+    text
+}
+
+/// The events that a fault can wait for, by who records them: nodes may share some.
+pub(crate) fn events(registry: &'static Registry) -> Vec<(Vec<&'static str>, Vec<&'static str>)> {
+    let mut groups = Vec::<(Vec<&str>, Vec<&str>)>::new();
+    let mut seen = BTreeSet::new();
+    for word in registry.event_words().into_iter().filter(|word| seen.insert(*word)) {
+        let nodes = registry.nodes.iter().filter(|n| n.events.concat().contains(&word));
+        let mut who: Vec<&str> = nodes.map(|n| n.word).collect();
+        if who.is_empty() {
+            who.push(if ClientEvent::WORDS.contains(&word) { "clients" } else { "simulator" });
+        }
+        match groups.iter_mut().find(|(known, _)| *known == who) {
+            Some((_, words)) => words.push(word),
+            None => groups.push((who, vec![word])),
+        }
+    }
+    groups
+}
+
+impl Entry {
+    fn told(&self, paint: Paint) -> String {
+        let Entry { kind, word, about, fields, more } = self;
+        let mut text = format!("{}   {kind}\n{}", paint.bold(word), wrapped(about, 2, 100));
+        if !fields.is_empty() {
+            text.push_str(&format!("\n{}", parameters(fields)));
+        }
+        text + more
+    }
+}
+
+fn parameters(fields: &[Field]) -> String {
+    let mut rows = vec![row(["name", "kind", "default", "allowed", "meaning"])];
+    for f in fields {
+        let default = if f.default.is_empty() { "-" } else { f.default };
+        let allowed = f.allowed.replace('|', " ");
+        let about = wrapped(f.about, 0, 48);
+        rows.push(row([
+            f.name,
+            f.kind,
+            &short(default, 24),
+            &short(&allowed, 24),
+            about.trim_end(),
+        ]));
+    }
+    table(rows, 4, None)
+}
+
+fn scenario(s: &Scenario, paint: Paint) -> String {
+    let mut text = format!("{}   scenario\n", paint.bold(&s.name));
+    text.push_str(&format!("  {}\n\n", s.head.title.0));
+    text.push_str(&wrapped(&s.head.about.0, 2, 100));
+    let checks: Vec<&str> = s.checks.iter().map(|c| c.text.as_str()).collect();
+    let mut rows = vec![
+        vec!["node".to_string(), format!("{}, {} hosts", s.cluster.node.0, s.cluster.hosts)],
+        row(["profile", &s.head.profile.0]),
+        row(["checks", wrapped(&checks.join(", "), 0, 88).trim_end()]),
+    ];
+    if let Some(shows) = &s.shows {
+        let symptoms: Vec<&str> = shows.symptoms.iter().map(|x| x.0.as_str()).collect();
+        rows.push(row(["shows", &symptoms.join(", ")]));
+        rows.push(row(["cure", shows.cure.as_deref().unwrap_or("-")]));
+        if shows.tour > 0 {
+            rows.push(row(["tour", &format!("storm {}", shows.tour)]));
+        }
+    }
+    let claims: Vec<String> = s.claims.rows.iter().map(|row| row.name()).collect();
+    if !claims.is_empty() {
+        let seeds = format!("{} (seeds 0..{})", claims.join(", "), s.claims.seeds);
+        rows.push(row(["claims", wrapped(&seeds, 0, 88).trim_end()]));
+    }
+    rows.push(vec![
+        "ci".to_string(),
+        format!("seeds 0..{} in at most {} s", s.ci.seeds, s.ci.seconds),
+    ]);
+    text.push_str(&format!("\n{}", table(rows, 2, None)));
+    text
+}
+
+fn study(s: &Study, paint: Paint) -> String {
+    let mut text = format!("{}   study\n", paint.bold(&s.name));
+    text.push_str(&format!("  {}\n\n", s.title));
+    text.push_str(&wrapped(&s.about, 2, 100));
+    let cells = s.design.count(&s.params);
+    let mut rows = vec![
+        row(["scenario", &s.scenario]),
+        vec!["cells".to_string(), format!("{cells}, seeds {}..{}", s.seeds.start, s.seeds.end)],
+    ];
+    for param in &s.params {
+        let values = match param.values.as_slice() {
+            [] => "cell by cell".to_string(),
+            values => wrapped(&values.join(", "), 0, 80).trim_end().to_string(),
+        };
+        rows.push(vec![param.name.clone(), format!("{values}\nsets {}", param.keys.join(", "))]);
+    }
+    for column in &s.columns {
+        let per = match column.per {
+            None => "",
+            Some(Per::Hour) => " for each hour of load",
+            Some(Per::Second) => " for each second of load",
+        };
+        rows.push(vec![column.name.clone(), format!("measure {}{per}", column.word)]);
+    }
+    for bound in &s.constraints {
+        rows.push(row(["constraint", &bound.text]));
+    }
+    text.push_str(&format!("\n{}", table(rows, 2, None)));
+    text
+}
+
+/// A machine, or measured prices: every constant with its value and its file.
+fn profile(name: &str, doc: &Doc, paint: Paint) -> String {
+    let one = |key: &str| match doc.get(key).map(|item| (&item.value, &item.place)) {
+        Some((Value::One(text), place)) => (text.clone(), place.clone()),
+        _ => Default::default(),
+    };
+    let mut text = format!("{}   profile\n", paint.bold(name));
+    let (measured, _) = one("profile.measured");
+    if !measured.is_empty() {
+        text.push_str(&format!("  what it does not state itself is that of `{measured}`\n"));
+    }
+    let mut rows = vec![row(["constant", "value", "meaning", "origin"])];
+    for path in doc.keys().filter_map(|key| key.strip_suffix(".value")) {
+        let (value, _) = one(&format!("{path}.value"));
+        let (about, _) = one(&format!("{path}.about"));
+        let (origin, _) = one(&format!("{path}.origin"));
+        let cells = [wrapped(&value, 0, 28), wrapped(&about, 0, 44), wrapped(&origin, 0, 44)];
+        let [value, about, origin] = cells.each_ref().map(|c| c.trim_end());
+        rows.push(row([path.trim_start_matches("profile."), value, about, origin]));
+    }
+    text.push_str(&format!("\n{}", table(rows, 2, None)));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_word_gets_the_nearest_first() {
+        let words = vec!["leases", "crash", "lease_reads", "converged"];
+        assert_eq!(meant("lease", words.clone()), "did you mean `leases` or `lease_reads`?");
+        assert_eq!(meant("zzzzqq", words), "`list` names the words there are");
+    }
+
+    #[test]
+    fn every_selector_is_one() {
+        for (word, _) in SELECTORS {
+            assert_eq!(kernel::plan::Selector::parse(word, 3).map(|s| s.show()), Ok(word.into()));
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! The output of `judge`: a line of JSON per history, or a table followed by the operations around each
+//! violation.
+
+mod account;
+mod json;
+mod table;
+
+pub use json::json;
+pub use table::HistoryTable;

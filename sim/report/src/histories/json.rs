@@ -1,0 +1,56 @@
+//! The verdict on a history as JSON. The ids of histories and operations are whatever JSON the input has.
+
+use judge::kafka;
+use kernel::histories::Event;
+use serde::Serialize;
+use serde_json::Value;
+
+#[derive(Serialize)]
+struct Line<'a> {
+    id: &'a Value,
+    verdict: &'a str,
+    prefix_events: Option<usize>,
+    op: Option<&'a Value>,
+    anomalies: Vec<&'a str>,
+    #[serde(flatten)]
+    details: Option<Details<'a>>,
+}
+
+/// The fields that only an [`Event::Reported`] has.
+#[derive(Serialize)]
+struct Details<'a> {
+    model: &'a str,
+    line: Option<u64>,
+    notes: &'a [String],
+}
+
+/// One line of JSON for a verdict; nothing for a bad line.
+pub fn json(event: Event<'_>) -> String {
+    let line = match event {
+        Event::Judged(history, judgement) => Line {
+            id: &history.id,
+            verdict: judgement.verdict.word(),
+            prefix_events: judgement.prefix_events,
+            op: judgement.op.as_ref(),
+            anomalies: kafka::names(&judgement.anomalies),
+            details: None,
+        },
+        Event::Reported(id, report) => {
+            let violation = report.violation.as_ref();
+            Line {
+                id,
+                verdict: report.verdict,
+                prefix_events: violation.map(|v| v.prefix_events),
+                op: violation.map(|v| &v.op),
+                anomalies: violation.map_or_else(Vec::new, |v| v.anomalies.clone()),
+                details: Some(Details {
+                    model: report.model.word(),
+                    line: violation.and_then(|v| v.line),
+                    notes: &report.notes,
+                }),
+            }
+        }
+        Event::BadLine(_) => return String::new(),
+    };
+    kernel::json::line(&line)
+}

@@ -1,0 +1,126 @@
+//! The output of `list`: every name that the registry and the library know. In the text, a check that takes
+//! an argument is followed by `(..)`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kernel::session::Session;
+use serde::Serialize;
+
+use crate::explain::events;
+use crate::table::{short, table, wrapped};
+use crate::terminal::Paint;
+
+/// A heading, and names with their descriptions.
+type Section = (&'static str, Vec<(String, String)>);
+
+fn sections(session: &Session) -> [Section; 9] {
+    let library = &session.library;
+    let words = session.registry;
+    let titled = |names: Vec<String>, title: &dyn Fn(&str) -> Option<String>| {
+        let title = |name: &str| title(name).unwrap_or_else(|| "(unreadable)".to_string());
+        names.into_iter().map(|name| (name.clone(), title(&name))).collect()
+    };
+    let own = |all: &mut dyn Iterator<Item = (&str, &str)>| {
+        all.map(|(word, about)| (word.to_string(), about.to_string())).collect()
+    };
+    // Nodes may share plants.
+    let mut seen = BTreeSet::new();
+    let plants = words.nodes.iter().flat_map(|n| n.plants).copied();
+    let mut plants = plants.filter(|(word, _)| seen.insert(*word));
+    [
+        ("scenarios", titled(library.scenario_names(), &|name| library.title(name))),
+        ("studies", titled(library.study_names(), &|name| library.study_title(name))),
+        ("reports", titled(library.document_names(), &|name| library.document_title(name))),
+        ("nodes", own(&mut words.nodes.iter().map(|w| (w.word, w.about)))),
+        ("workloads", own(&mut words.workloads.iter().map(|w| (w.word, w.about)))),
+        ("faults", own(&mut words.faults.iter().map(|w| (w.word, w.about)))),
+        ("checks", own(&mut words.checks.iter().map(|w| (w.word, w.about)))),
+        ("plants", own(&mut plants)),
+        ("measures", own(&mut words.measures.iter().copied())),
+    ]
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    scenarios: Vec<Titled<'a>>,
+    studies: Vec<Titled<'a>>,
+    reports: Vec<Titled<'a>>,
+    /// The reports again, named by their numbers.
+    documents: Vec<Titled<'a>>,
+    nodes: Vec<&'a str>,
+    workloads: Vec<&'a str>,
+    faults: Vec<&'a str>,
+    checks: Vec<&'a str>,
+    plants: Vec<&'a str>,
+    measures: Vec<&'a str>,
+    /// By the node or component that records them.
+    events: BTreeMap<&'a str, Vec<&'a str>>,
+}
+
+#[derive(Serialize)]
+struct Titled<'a> {
+    name: &'a str,
+    title: &'a str,
+}
+
+fn titled((_, entries): &Section) -> Vec<Titled<'_>> {
+    entries.iter().map(|(name, title)| Titled { name, title }).collect()
+}
+
+fn names((_, entries): &Section) -> Vec<&str> {
+    entries.iter().map(|(name, _)| name.as_str()).collect()
+}
+
+/// The list as one line of JSON.
+pub fn json(session: &Session) -> String {
+    let registry = session.registry;
+    let [scenarios, studies, reports, nodes, workloads, faults, checks, plants, measures] =
+        &sections(session);
+    let documents =
+        reports.1.iter().map(|(name, title)| Titled { name: registry.report(name).1, title });
+    let mut by_recorder: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (recorders, words) in events(registry) {
+        for recorder in recorders {
+            by_recorder.entry(recorder).or_default().extend(&words);
+        }
+    }
+    kernel::json::line(&Line {
+        scenarios: titled(scenarios),
+        studies: titled(studies),
+        reports: titled(reports),
+        documents: documents.collect(),
+        nodes: names(nodes),
+        workloads: names(workloads),
+        faults: names(faults),
+        checks: names(checks),
+        plants: names(plants),
+        measures: names(measures),
+        events: by_recorder,
+    })
+}
+
+/// The list as text.
+pub fn text(session: &Session) -> String {
+    let words = session.registry;
+    let paint = Paint::stdout();
+    let takes = |word: &str| words.check(word).is_some_and(|check| (check.make)(None).is_err());
+    let mut text = String::new();
+    for (heading, entries) in &sections(session) {
+        text.push_str(&format!("{}\n", paint.bold(heading)));
+        if entries.is_empty() {
+            text.push_str("  none\n\n");
+            continue;
+        }
+        let rows = entries.iter().map(|(word, about)| {
+            let more = if *heading == "checks" && takes(word) { "(..)" } else { "" };
+            vec![format!("{word}{more}"), short(about, 68)]
+        });
+        text.push_str(&format!("{}\n", table(rows.collect(), 2, None)));
+    }
+    text.push_str(&format!("{}\n", paint.bold("events that a fault can wait for")));
+    for (who, words) in events(words) {
+        text.push_str(&format!("  {}\n{}", who.join(", "), wrapped(&words.join(", "), 4, 100)));
+    }
+    text.push_str(&format!("\n`{} explain WORD` says more about one of them.\n", words.program()));
+    text
+}

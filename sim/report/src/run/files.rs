@@ -1,0 +1,86 @@
+//! The files that are recorded while a run goes on: the HTML report, the Perfetto trace and the history.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use kernel::error::Error;
+use kernel::files::{writable, write_atomically};
+use kernel::observe::Observer;
+use kernel::outcome::Examined;
+use kernel::parallel::locked;
+
+use super::html;
+use super::page::Page;
+use super::record::{Film, History, Perfetto, Recorder};
+use crate::terminal::{Paint, err};
+
+/// The requested files of one run.
+pub struct RunFiles<'a> {
+    report: Option<&'a Path>,
+    perfetto: Option<&'a Path>,
+    history: Option<&'a Path>,
+    /// `None` if no file was requested.
+    recorder: Option<Arc<Mutex<Recorder>>>,
+    /// What the HTML report draws, once the run has ended.
+    film: Option<Film>,
+}
+
+impl<'a> RunFiles<'a> {
+    /// Checks that the files can be written, and starts the Perfetto trace.
+    pub fn open(
+        report: Option<&'a Path>,
+        perfetto: Option<&'a Path>,
+        history: Option<&'a Path>,
+    ) -> Result<RunFiles<'a>, Error> {
+        if report.is_some() && report == perfetto {
+            return Err(Error::usage("--report and --perfetto need a file each"));
+        }
+        report.map_or(Ok(()), |path| writable(path, "html"))?;
+        perfetto.map_or(Ok(()), |path| writable(path, "json"))?;
+        let trace = perfetto.map(Perfetto::create).transpose()?;
+        history.map_or(Ok(()), |path| writable(path, "edn"))?;
+        let recorder = Recorder::of(
+            report.map(|_| Film::default()),
+            trace,
+            history.map(|_| History::default()),
+        );
+        let recorder = recorder.map(|recorder| Arc::new(Mutex::new(recorder)));
+        Ok(RunFiles { report, perfetto, history, recorder, film: None })
+    }
+
+    /// The observer that the run needs, if any.
+    pub fn observer(&self) -> Option<Arc<Mutex<dyn Observer>>> {
+        let recorder = self.recorder.clone()?;
+        Some(recorder)
+    }
+
+    /// Completes the Perfetto trace and writes the history, which it takes from the evidence if that has one.
+    pub fn finish(&mut self, run: &mut Examined) -> Result<(), Error> {
+        let Some(recorder) = &self.recorder else { return Ok(()) };
+        let mut recorder = locked(recorder);
+        self.film = recorder.finish(&run.outcome)?;
+        if let Some(path) = self.perfetto {
+            err(&format!("trace for Perfetto written to {}\n", path.display()));
+        }
+        if let Some(path) = self.history {
+            let recorded = || recorder.history.take().and_then(History::edn);
+            let history = run.evidence.history.take().or_else(recorded).ok_or_else(|| {
+                Error::usage(
+                    "--keep-history: no client of this run asked anything of a key, or printed an operation",
+                )
+            })?;
+            write_atomically(path, &history)?;
+            err(&format!("history kept in {}\n", path.display()));
+        }
+        Ok(())
+    }
+
+    /// Writes the HTML report, after [`RunFiles::finish`].
+    pub fn write_report(self, page: &Page<'_>) -> Result<(), Error> {
+        if let Some((path, film)) = self.report.zip(self.film) {
+            write_atomically(path, &html::page(&Page { paint: Paint::Off, ..page.clone() }, film))?;
+            err(&format!("report written to {}\n", path.display()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,16 @@
+//! The progress line of a single run.
+
+use host::unit::nanos;
+use kernel::run::Options;
+use kernel::scenario::Scenario;
+
+use crate::progress::Progress;
+
+/// A line whose total is the virtual time at which the run's load and recovery end, at the latest.
+pub fn line(scenario: &Scenario, options: &Options) -> Progress {
+    let head = &scenario.head;
+    let planned_ns = options.plan.as_ref().and_then(|plan| plan.load).unwrap_or(u64::MAX);
+    let load_ns = nanos(head.duration).min(planned_ns);
+    let end_ns = load_ns.saturating_add(nanos(head.boot + head.recovery));
+    Progress::new(&format!("{}  seed {}", scenario.name, options.seed), end_ns)
+}

@@ -1,0 +1,81 @@
+//! The output of `show`: the effective values of a scenario, under the keys that `--set` takes, or the cells
+//! of a study.
+
+use kernel::draw::Draws;
+use kernel::plan::{Drawn, Plan};
+use kernel::scenario::Scenario;
+use kernel::study::Study;
+
+use crate::table::{row, short, table, wrapped};
+use crate::terminal::Paint;
+use crate::text::legible;
+
+/// Every effective value and its origin. With a seed, also the configuration and the plan that the seed
+/// samples; the plan's selectors and triggers are still symbolic.
+pub fn scenario(scenario: &Scenario, seed: Option<u64>) -> String {
+    let mut text =
+        format!("{}   {}\n\n", Paint::stdout().bold(&scenario.name), scenario.head.title.0);
+    let mut rows = vec![row(["key", "value", "origin"])];
+    for e in &scenario.effective {
+        // What a run is judged by is worth the lines that it takes.
+        let lines = if e.key.starts_with("check.") {
+            wrapped(&e.value, 0, 60)
+        } else {
+            short(&e.value, 60)
+        };
+        let (first, rest) = lines.trim_end().split_once('\n').unwrap_or((lines.trim_end(), ""));
+        rows.push(row([&e.key, first, &e.origin]));
+        rows.extend(rest.lines().map(|line| row(["", line, ""])));
+    }
+    text.push_str(&table(rows, 2, None));
+    if let Some(seed) = seed {
+        text.push_str(&drawn(scenario, seed));
+    }
+    text
+}
+
+/// The cells of a study as its file has it.
+pub fn study(study: &Study) -> String {
+    let head = Paint::stdout().bold(&study.name);
+    let mut text = format!("{head}   {}\n\n", study.title);
+    text.push_str(&format!("  every cell is {}, with\n", study.scenario));
+    let common = study.sets.iter().map(|(key, value)| row([key, value]));
+    let mut rows: Vec<Vec<String>> = common.collect();
+    for param in &study.params {
+        rows.push(vec![param.keys.join(", "), param.name.clone()]);
+    }
+    text.push_str(&table(rows, 4, None));
+    let mut rows = vec![study.params.iter().map(|p| p.name.clone()).collect()];
+    rows.extend(study.cells(&[]));
+    text.push_str(&format!("\n{}", table(rows, 2, None)));
+    text
+}
+
+fn drawn(scenario: &Scenario, seed: u64) -> String {
+    let draws = Draws::new(seed);
+    let mut text = format!("\nseed {seed} draws\n");
+    let config = scenario.drawn_config(&draws);
+    let choice = |(key, value): (&String, &String)| row([&format!("cluster.config.{key}"), value]);
+    let rows: Vec<Vec<String>> = config.iter().map(choice).collect();
+    if !rows.is_empty() {
+        text.push_str(&table(rows, 2, None));
+    }
+    let plan = Plan::draw(&scenario.faults, &scenario.swarm, &draws);
+    if plan.drawn.is_empty() {
+        text.push_str("  no fault\n");
+    } else {
+        text.push_str(&table(plan.drawn.iter().map(line).collect(), 2, None));
+    }
+    text
+}
+
+/// A line of a plan as cells: word, on whom, when, how long, parameters.
+fn line(drawn: &Drawn) -> Vec<String> {
+    let lasts = match drawn.lasts {
+        0 => "until the heal".to_string(),
+        ns => format!("for {} ms", host::unit::millis(ns)),
+    };
+    let params: Vec<String> =
+        drawn.params.iter().map(|(k, v)| format!("{k} {}", legible(v))).collect();
+    row([&drawn.kind, &drawn.on.show(), &drawn.when.show(), &lasts, &params.join(", ")])
+}

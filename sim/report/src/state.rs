@@ -1,0 +1,269 @@
+//! The output of `state`. For each host, the simulator's facts come first: boots, tasks and what they wait
+//! for, durable and dirty bytes of each file, connections and memory. Then comes what the node reported: the
+//! last recorded value of each field of each kind of event.
+
+use kernel::world::{HostSight, Sight};
+use serde::Serialize;
+
+use crate::table::{row, table};
+use crate::text::{grouped, instant};
+
+/// The state as text.
+pub fn text(scenario: &str, seed: u64, sight: &Sight) -> String {
+    let mut text = format!(
+        "{scenario}   seed {seed}   at {} s, in phase {}\n",
+        instant(sight.at),
+        sight.phase
+    );
+    for host in &sight.hosts {
+        text.push_str(&render_host(host));
+    }
+    if !sight.links.is_empty() {
+        let rows =
+            sight.links.iter().map(|(from, to, wrong)| row([&format!("{from} -> {to}"), wrong]));
+        text.push_str(&format!("\nlinks\n{}", table(rows.collect(), 4, None)));
+    }
+    text
+}
+
+fn render_host(host: &HostSight) -> String {
+    let off = host.clock.1;
+    let sign = if off < 0 { "-" } else { "+" };
+    let mut text = format!(
+        "\n{}   {}, boot {}, wall clock {sign}{} ms\n",
+        host.name,
+        host.state,
+        host.boots,
+        host::unit::millis(off.unsigned_abs())
+    );
+    let mut part = |name: &str, rows: Vec<Vec<String>>, right: Option<usize>| {
+        if rows.len() > usize::from(right.is_some()) {
+            text.push_str(&format!("  {name}\n{}", table(rows, 4, right)));
+        }
+    };
+    let tasks = host.tasks.iter().map(|(thread, task, what, n)| {
+        let many = if *n > 1 { format!("x{n}") } else { String::new() };
+        let waits = if what.is_empty() { "waits within the node" } else { "waits for " };
+        row([thread, task, &many, &format!("{waits}{what}")])
+    });
+    part("tasks (thread, task)", tasks.collect(), None);
+    let mut files = vec![row(["", "bytes", "durable", "dirty"])];
+    files.extend(host.files.iter().map(|(path, len, durable, dirty)| {
+        row([path, &grouped(*len), &grouped(*durable), &grouped(*dirty)])
+    }));
+    part("files", files, Some(1));
+    let mut connections = vec![row(["", "open", "bytes out", "frames waiting"])];
+    connections.extend(host.connections.iter().map(|(peer, open, bytes, frames)| {
+        row([peer, &grouped(*open), &grouped(*bytes), &grouped(*frames)])
+    }));
+    part("connections", connections, Some(1));
+    part("memory", memory(host), Some(1));
+    let said = fields(host)
+        .into_iter()
+        .map(|f| row([&f.source, &f.name, &f.value, &instant(f.at), &f.event]));
+    part("said last (source, field, value, when, in which event)", said.collect(), None);
+    text
+}
+
+/// What the host's node claims, and what its process holds; a client's claims nothing.
+fn memory(host: &HostSight) -> Vec<Vec<String>> {
+    let (live, garbage, max) = host.memory;
+    let mut rows = vec![row(["", "bytes", "claims"])];
+    let claims = host.claims.iter();
+    rows.extend(claims.map(|(what, bytes, count)| row([what, &grouped(*bytes), &grouped(*count)])));
+    let totals = [("live", live), ("garbage", garbage), ("most held", max)];
+    let held = totals.into_iter().filter(|_| max > 0);
+    rows.extend(held.map(|(what, bytes)| row([what, &grouped(bytes), ""])));
+    rows
+}
+
+/// A field of an event as its node last recorded it.
+#[derive(Serialize)]
+struct EventField {
+    source: String,
+    #[serde(rename = "field")]
+    name: String,
+    value: String,
+    #[serde(rename = "at_ns")]
+    at: u64,
+    event: String,
+}
+
+/// The last value of each field, over all events of a source; an event without fields stands for itself.
+fn fields(host: &HostSight) -> Vec<EventField> {
+    let mut out: Vec<EventField> = Vec::new();
+    let mut by_time: Vec<_> = host.said.iter().collect();
+    by_time.sort_by_key(|(source, word, at, _)| (source.clone(), *at, word.clone()));
+    for (source, word, at, text) in by_time {
+        for (name, value) in split(text, word) {
+            let said =
+                EventField { source: source.clone(), name, value, at: *at, event: word.clone() };
+            match out.iter_mut().find(|s| s.source == said.source && s.name == said.name) {
+                Some(known) => *known = said,
+                None => out.push(said),
+            }
+        }
+    }
+    out.sort_by(|a, b| (&a.source, &a.name).cmp(&(&b.source, &b.name)));
+    out
+}
+
+/// The fields of an event as it is debugged: `Name { a: 1, b: [2, 3] }`.
+fn split(text: &str, word: &str) -> Vec<(String, String)> {
+    let inner = text.split_once(" { ").and_then(|(_, rest)| rest.strip_suffix(" }"));
+    let Some(inner) = inner else { return vec![(word.to_string(), "seen".to_string())] };
+    let mut out = Vec::new();
+    let mut depth = 0i32;
+    let mut quoted = false;
+    let mut from = 0;
+    let mut field = |piece: &str| {
+        if let Some((name, value)) = piece.trim().split_once(": ") {
+            out.push((name.to_string(), value.to_string()));
+        }
+    };
+    for (i, c) in inner.char_indices() {
+        match c {
+            '"' => quoted = !quoted,
+            '(' | '[' | '{' if !quoted => depth += 1,
+            ')' | ']' | '}' if !quoted => depth -= 1,
+            ',' if !quoted && depth == 0 => {
+                field(&inner[from..i]);
+                from = i + 1;
+            }
+            _ => {}
+        }
+    }
+    field(&inner[from..]);
+    out
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    scenario: &'a str,
+    seed: u64,
+    at_ns: u64,
+    phase: &'a str,
+    hosts: Vec<Host<'a>>,
+    links: Vec<Link<'a>>,
+}
+
+#[derive(Serialize)]
+struct Host<'a> {
+    host: &'a str,
+    boots: u32,
+    state: &'a str,
+    mono_ns: u64,
+    wall_off_ns: i64,
+    tasks: Vec<Task<'a>>,
+    files: Vec<File<'a>>,
+    connections: Vec<Connection<'a>>,
+    memory: Memory<'a>,
+    said: Vec<EventField>,
+}
+
+#[derive(Serialize)]
+struct Task<'a> {
+    thread: &'a str,
+    task: &'a str,
+    waits_for: &'a str,
+    count: u64,
+}
+
+#[derive(Serialize)]
+struct File<'a> {
+    path: &'a str,
+    bytes: u64,
+    durable_bytes: u64,
+    dirty_bytes: u64,
+}
+
+#[derive(Serialize)]
+struct Connection<'a> {
+    peer: &'a str,
+    open: u64,
+    bytes_out: u64,
+    frames_waiting: u64,
+}
+
+#[derive(Serialize)]
+struct Memory<'a> {
+    live_bytes: u64,
+    garbage_bytes: u64,
+    held_max_bytes: u64,
+    claims: Vec<Claim<'a>>,
+}
+
+#[derive(Serialize)]
+struct Claim<'a> {
+    what: &'a str,
+    bytes: u64,
+    count: u64,
+}
+
+#[derive(Serialize)]
+struct Link<'a> {
+    from: &'a str,
+    to: &'a str,
+    wrong: &'a str,
+}
+
+/// The state as one line of JSON.
+pub fn json(scenario: &str, seed: u64, sight: &Sight) -> String {
+    kernel::json::line(&Line {
+        scenario,
+        seed,
+        at_ns: sight.at,
+        phase: &sight.phase,
+        hosts: sight.hosts.iter().map(host_json).collect(),
+        links: sight.links.iter().map(|(from, to, wrong)| Link { from, to, wrong }).collect(),
+    })
+}
+
+fn host_json(host: &HostSight) -> Host<'_> {
+    let tasks = host.tasks.iter().map(|(thread, task, waits_for, count)| Task {
+        thread,
+        task,
+        waits_for,
+        count: *count,
+    });
+    let files = host.files.iter().map(|(path, bytes, durable, dirty)| File {
+        path,
+        bytes: *bytes,
+        durable_bytes: *durable,
+        dirty_bytes: *dirty,
+    });
+    let connections = host.connections.iter().map(|(peer, open, bytes, frames)| Connection {
+        peer,
+        open: *open,
+        bytes_out: *bytes,
+        frames_waiting: *frames,
+    });
+    let claims =
+        host.claims.iter().map(|(what, bytes, count)| Claim { what, bytes: *bytes, count: *count });
+    let (live_bytes, garbage_bytes, held_max_bytes) = host.memory;
+    Host {
+        host: &host.name,
+        boots: host.boots,
+        state: host.state,
+        mono_ns: host.clock.0,
+        wall_off_ns: host.clock.1,
+        tasks: tasks.collect(),
+        files: files.collect(),
+        connections: connections.collect(),
+        memory: Memory { live_bytes, garbage_bytes, held_max_bytes, claims: claims.collect() },
+        said: fields(host),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_of_events_are_told_apart() {
+        let pairs = split("Leader { term: 2, voters: [1, 2], text: \"a, b\" }", "leader");
+        let text: Vec<String> = pairs.iter().map(|(n, v)| format!("{n}={v}")).collect();
+        assert_eq!(text, ["term=2", "voters=[1, 2]", "text=\"a, b\""]);
+        assert_eq!(split("StopAsked", "stop_asked"), [("stop_asked".into(), "seen".into())]);
+    }
+}

@@ -1,0 +1,147 @@
+//! The output of `tour`: each storm above its cure in one table, the timeline of the first storm, and the
+//! commands to try next. Nothing here knows a scenario: what a cure changes is read from both files, and every
+//! figure is a metric of the runs.
+
+use host::text::quoted;
+use kernel::run::show;
+use kernel::scenario::Scenario;
+use kernel::scenario::sibling::{Difference, differences};
+use kernel::session::Session;
+use kernel::tour::{StormResult, TourResult};
+
+use crate::run::page::{Page, capitals};
+use crate::table::{short, table, wrapped};
+
+/// The figures of the table, where runs have them.
+const COLUMNS: [&str; 5] =
+    ["leader_changes", "no_leader_total", "lease_gap_max", "wal_bytes_max", "write_p99"];
+/// Lines of the story.
+const STORY_LINES: usize = 15;
+/// Settings of a row that are named at most.
+const SETTINGS_MAX: usize = 2;
+/// Columns of text.
+const WIDTH: usize = 110;
+
+/// One line of JSON per storm.
+pub fn json(result: &TourResult) -> String {
+    let line = |s: &StormResult| {
+        format!("{}\n", s.storm.outcome.json(s.cure.as_ref().map(|cure| &cure.outcome)))
+    };
+    result.storms.iter().map(line).collect()
+}
+
+/// The tour as text.
+pub fn text(session: &Session, result: &TourResult) -> String {
+    let seed = result.seed;
+    let storms = &result.storms;
+    let first = &storms[0].storm.scenario;
+    let columns = columns(storms);
+    let about = format!(
+        "Real node code runs here in virtual time, on modelled disks, links, cores and clocks: one seed, one \
+         storm, the same every time. Each storm below stands above its cure, under the same seed {seed}: the \
+         same cluster and load but for the settings named. SHOWN: what the scenario says it shows was there, \
+         and no other check failed."
+    );
+    let story = Page::new(session, &first.name, first, &storms[0].storm.outcome);
+    let mut text = wrapped(&about, 0, WIDTH);
+    text.push_str(&format!("\n{}", rows(storms, &columns)));
+    if let Some(story) = story.story(STORY_LINES) {
+        text.push_str(&format!("\n{}\n{story}", first.head.title.0));
+    }
+    text.push_str(&format!("\nNext\n{}", next(session, storms, &columns, seed)));
+    text
+}
+
+/// The figures that the table shows: those of the list that some run has, else the scenarios' own.
+fn columns(storms: &[StormResult]) -> Vec<String> {
+    let has = |name: &str| storms.iter().any(|s| s.storm.outcome.measure(name).is_some());
+    let mut columns: Vec<String> =
+        COLUMNS.iter().filter(|c| has(c)).map(|c| (*c).to_string()).collect();
+    if columns.is_empty() {
+        for name in storms.iter().flat_map(|s| &s.storm.scenario.columns) {
+            if has(name) && !columns.contains(name) && columns.len() < COLUMNS.len() {
+                columns.push(name.clone());
+            }
+        }
+    }
+    columns
+}
+
+/// The table: for every run a line of figures, and a line of what distinguishes it from its sibling.
+fn rows(storms: &[StormResult], columns: &[String]) -> String {
+    let split = |name: &String| match name.rsplit_once('_') {
+        Some((head, tail)) => (format!("{head}_"), tail.to_string()),
+        None => (String::new(), name.clone()),
+    };
+    let heads = columns.iter().map(split);
+    let (upper, lower): (Vec<String>, Vec<String>) = heads.unzip();
+    let line = |cells: [&str; 3], rest: Vec<String>| {
+        cells.iter().map(|c| (*c).to_string()).chain(rest).collect::<Vec<String>>()
+    };
+    let mut rows = vec![line(["", "", ""], upper), line(["", "scenario", "verdict"], lower)];
+    for StormResult { storm, cure, .. } in storms {
+        let (here, there) = settings(&storm.scenario, cure.as_ref().map(|cure| &*cure.scenario));
+        let storm = ("storm", &storm.outcome, here);
+        let cure = cure.as_ref().map(|cure| ("cure", &cure.outcome, there));
+        for (kind, outcome, settings) in std::iter::once(storm).chain(cure) {
+            let figure = |name: &String| outcome.measure(name).map_or("-".to_string(), show);
+            let figures = columns.iter().map(figure).collect();
+            rows.push(line([kind, &outcome.scenario, &capitals(outcome.verdict)], figures));
+            rows.push(line(["", &format!("  {settings}"), ""], Vec::new()));
+        }
+    }
+    for row in &mut rows {
+        row.resize(3 + columns.len(), String::new());
+    }
+    table(rows, 2, Some(3))
+}
+
+/// The settings in which a scenario and its cure differ, as each has them.
+fn settings(storm: &Scenario, cure: Option<&Scenario>) -> (String, String) {
+    let differences = cure.map_or_else(Vec::new, |cure| differences(storm, cure));
+    let of = |value: fn(&Difference) -> &Option<String>| {
+        let one = |d: &Difference| {
+            let name = d.key.strip_prefix("cluster.config.").unwrap_or(&d.key);
+            let value = value(d).as_ref().map_or("-".to_string(), |v| short(v, 24));
+            format!("{} {value}", name.strip_suffix(".value").unwrap_or(name))
+        };
+        let named: Vec<String> = differences.iter().take(SETTINGS_MAX).map(one).collect();
+        match differences.len().saturating_sub(SETTINGS_MAX) {
+            0 => named.join(", "),
+            more => format!("{} and {more} more", named.join(", ")),
+        }
+    };
+    (of(|d| &d.here), of(|d| &d.there))
+}
+
+/// Three commands, each with what it is for.
+fn next(session: &Session, storms: &[StormResult], columns: &[String], seed: u64) -> String {
+    let first = &storms[0].storm.scenario.name;
+    let last = &storms[storms.len() - 1].storm.scenario;
+    let measures = &session.registry.measures;
+    let known = columns.iter().find(|c| measures.iter().any(|(name, _)| name == c));
+    let (word, what) = match known {
+        Some(column) => (column, "what a column means"),
+        None => (first, "what the first storm is about"),
+    };
+    let program = session.registry.program();
+    let seeds = last.ci.seeds.min(20);
+    let mut lines = vec![
+        (
+            format!("run {} --seed {seed}", quoted(first)),
+            "its whole page: plan, story, every figure",
+        ),
+        (format!("explain {}", quoted(word)), what),
+        (
+            format!("sweep {} --seeds 0..{seeds}", quoted(&last.name)),
+            "the last storm under other seeds",
+        ),
+    ];
+    if session.registry.node("program").is_some() {
+        lines.push(("storm -- ./my-server".into(), "a program of your own in one"));
+    }
+    let row = |(command, what): &(String, &str)| {
+        vec![format!("{program} {command}"), format!("# {what}")]
+    };
+    table(lines.iter().map(row).collect(), 2, None)
+}
