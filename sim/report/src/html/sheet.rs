@@ -2,9 +2,9 @@
 //! load nothing and send nothing: its own policy forbids it, so an opened file stays between its reader and
 //! their disk. Without scripts the text, the tables and the commands are still there.
 
-use serde_json::Value;
+use serde::Serialize;
 
-use super::{Html, text};
+use super::markup::{Html, text};
 
 const STYLE: &str = include_str!("sheet.css");
 const SCRIPT: &str = include_str!("sheet.js");
@@ -23,9 +23,9 @@ pub enum Tone {
 }
 
 /// Data as it stands in a page.
-pub fn embedded(value: &Value) -> String {
+pub fn embedded(value: &impl Serialize) -> String {
     // Within strings, the only place where it can be, this is the same character.
-    value.to_string().replace('<', "\\u003c")
+    kernel::json::to_string(value).replace('<', "\\u003c")
 }
 
 /// A page in the making.
@@ -35,7 +35,8 @@ pub struct Sheet {
     badge: Html,
     lead: Vec<Html>,
     body: Vec<Html>,
-    data: Vec<(&'static str, Value)>,
+    /// Names with their embedded JSON.
+    data: Vec<(&'static str, String)>,
     styles: Vec<&'static str>,
     scripts: Vec<&'static str>,
 }
@@ -80,8 +81,8 @@ impl Sheet {
     }
 
     /// What a script reads by `sheet.data(name)`.
-    pub fn data(mut self, name: &'static str, value: Value) -> Sheet {
-        self.data.push((name, value));
+    pub fn data(mut self, name: &'static str, value: &impl Serialize) -> Sheet {
+        self.data.push((name, embedded(value)));
         self
     }
 
@@ -103,8 +104,7 @@ impl Sheet {
         let styles: String = std::iter::once(&STYLE).chain(&self.styles).copied().collect();
         let script = |js: &&str| format!("<script type=\"module\">\n{js}</script>\n");
         let scripts: String = std::iter::once(&SCRIPT).chain(&self.scripts).map(script).collect();
-        let data = |(name, value): &(&str, Value)| {
-            let json = embedded(value);
+        let data = |(name, json): &(&str, String)| {
             format!("<script type=\"application/json\" id=\"{name}\">{json}</script>\n")
         };
         let data: String = self.data.iter().map(data).collect();
@@ -124,14 +124,14 @@ impl Sheet {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
     fn users_text_ends_neither_title_nor_data() {
         let evil = "</title></script><script>alert(1)</script>";
-        let page = Sheet::new(evil).data("run", json!({ evil: evil })).render();
+        let page = Sheet::new(evil).data("run", &json!({ evil: evil })).render();
         assert!(!page.contains("alert(1)</script>"), "{page}");
         let data = page.split("id=\"run\">").nth(1).unwrap().split("</script>").next().unwrap();
         let read: Value = serde_json::from_str(data).unwrap();

@@ -2,9 +2,10 @@
 //! told, as tables and commands to copy. All but the picture's rows is bounded by itself; the film gets the
 //! room that is left.
 
-use kernel::outcome::{Verdict, Violation};
+use kernel::evidence::Operation;
+use kernel::outcome::Verdict;
 use kernel::run::show;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::glossary::{head, heads};
 use crate::html::{Html, Sheet, Tone, command, number, preformatted, table, text};
@@ -23,20 +24,20 @@ const SENTENCE_CHARS_MAX: usize = 1_000;
 const TOLD_CHARS_MAX: usize = 20_000;
 
 /// The whole file.
-pub fn page(page: &Page<'_>, film: Film) -> String {
+pub fn page(page: &Page<'_>, mut film: Film) -> String {
     let told = preformatted(&clipped(&page.render(), TOLD_CHARS_MAX));
     let sheet = top(page)
         .section("", Html::place("picture"))
         .section(const { head("again") }, commands(page))
         .section(const { head("measures") }, measures(page))
         .section(const { head("as text") }, told)
-        .data("run", outline(page))
+        .data("run", &outline(page))
         .style(include_str!("html/run.css"))
         .script(include_str!("html/run_model.js"))
         .script(include_str!("html/run_lanes.js"))
         .script(include_str!("html/run.js"));
     let room_bytes = BYTES_MAX.saturating_sub(sheet.render().len());
-    sheet.data("film", film.cut(room_bytes, &page.outcome.violations)).render()
+    sheet.data("film", &film.cut(room_bytes, &page.outcome.violations)).render()
 }
 
 fn top(page: &Page<'_>) -> Sheet {
@@ -88,16 +89,58 @@ fn measures(page: &Page<'_>) -> Html {
     table(&columns, names.into_iter().map(row))
 }
 
-/// What the picture has besides the film.
-fn outline(page: &Page<'_>) -> Value {
+/// What the picture shows besides the film; `html/run_model.js` reads it.
+#[derive(Serialize)]
+struct Outline<'a> {
+    end: u64,
+    story: Vec<StoryLine<'a>>,
+    faults: Vec<Fault<'a>>,
+    operations: &'a [Operation],
+    faults_left_out: usize,
+    violations: Vec<Violation<'a>>,
+}
+
+#[derive(Serialize)]
+struct StoryLine<'a> {
+    at: u64,
+    host: &'a str,
+    source: &'a str,
+    word: &'a str,
+    text: String,
+    loud: bool,
+}
+
+#[derive(Serialize)]
+struct Fault<'a> {
+    at: u64,
+    until: u64,
+    word: &'a str,
+    hosts: &'a [String],
+    about: String,
+}
+
+#[derive(Serialize)]
+struct Violation<'a> {
+    at: u64,
+    word: &'a str,
+    hosts: &'a [String],
+    claim: Option<&'a str>,
+    about: String,
+}
+
+fn outline<'a>(page: &Page<'a>) -> Outline<'a> {
     let o = page.outcome;
     let choice = page.choice(story::LINES_MAX);
     let story = choice.lines.iter().map(|at| {
         let line = &o.trace[*at];
-        json!({
-            "at": line.at, "host": line.host, "source": line.source, "word": line.word,
-            "text": Film::text(line.source, &line.text), "loud": choice.loud.contains(at),
-        })
+        StoryLine {
+            at: line.at,
+            host: &line.host,
+            source: line.source,
+            word: line.word,
+            text: Film::text(line.source, &line.text),
+            loud: choice.loud.contains(at),
+        }
     });
     let mut faults: Vec<_> = faults(o).collect();
     let left_out = faults.len().saturating_sub(FAULTS_MAX);
@@ -106,21 +149,24 @@ fn outline(page: &Page<'_>) -> Value {
     }
     let faults = faults.into_iter().map(|(fault, to_ns)| {
         let about = Film::text("fault", fired(fault)[3..].join("; ").trim_matches([';', ' ']));
-        json!({"at": fault.at, "until": to_ns, "word": fault.kind, "hosts": fault.hosts, "about": about})
+        Fault { at: fault.at, until: to_ns, word: &fault.kind, hosts: &fault.hosts, about }
     });
-    let violation = |v: &Violation| {
+    let violations = o.violations.iter().map(|v| {
         let check = page.registry.check(v.check.split('(').next().unwrap_or_default());
-        json!({
-            "at": v.at_ns, "word": v.check, "hosts": v.hosts, "claim": check.map(|c| c.about),
-            "about": clipped(&v.text, SENTENCE_CHARS_MAX),
-        })
-    };
-    json!({
-        "end": o.virtual_ns,
-        "story": story.collect::<Value>(),
-        "faults": faults.collect::<Value>(),
-        "operations": page.evidence.operations,
-        "faults_left_out": left_out,
-        "violations": o.violations.iter().map(violation).collect::<Value>(),
-    })
+        Violation {
+            at: v.at_ns,
+            word: &v.check,
+            hosts: &v.hosts,
+            claim: check.map(|c| c.about),
+            about: clipped(&v.text, SENTENCE_CHARS_MAX),
+        }
+    });
+    Outline {
+        end: o.virtual_ns,
+        story: story.collect(),
+        faults: faults.collect(),
+        operations: &page.evidence.operations,
+        faults_left_out: left_out,
+        violations: violations.collect(),
+    }
 }

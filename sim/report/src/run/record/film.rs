@@ -10,9 +10,9 @@ use host::{Event, Weight};
 use kernel::Time;
 use kernel::observe::{Actor, Cause, Observer, Seen, Step};
 use kernel::outcome::Violation;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::reel::{Mark, Reel};
+use super::reel::{Gap, Mark, Reel};
 use super::spans::{Kind, Span};
 use crate::html::embedded;
 use crate::text::{clipped, legible};
@@ -45,6 +45,45 @@ struct Row {
     what: What,
 }
 
+/// A film as a page embeds it.
+#[derive(Serialize)]
+pub struct FilmData<'a> {
+    #[serde(flatten)]
+    cluster: Cluster,
+    reels: BTreeMap<&'static str, ReelData<'a>>,
+    /// The strings that rows refer to by index.
+    words: Vec<&'static str>,
+}
+
+#[derive(Serialize)]
+struct Cluster {
+    hosts: Vec<String>,
+    nodes: usize,
+}
+
+#[derive(Serialize)]
+struct ReelData<'a> {
+    rows: Vec<RowData<'a>>,
+    gaps: Vec<Gap>,
+}
+
+/// An index into [`FilmData::words`].
+type Word = usize;
+
+/// A row as an array. It starts with the kind, the time, the host, the thread and the cause (a frame, -1 for a
+/// timer, 0 for neither). Later times are relative to the first; -1 is never.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum RowData<'a> {
+    /// Then the source, the event's name, its text and its weight.
+    Event(Word, Time, usize, Word, i64, Word, Word, &'a str, u8),
+    /// Then the frame, the receiver, the class, the bytes, when it arrived, when it was read, why it was lost,
+    /// and what else happened to it.
+    Message(Word, Time, usize, Word, i64, u64, usize, Word, u64, i64, i64, Word, Word),
+    /// Then the duration, the name, and how it ended.
+    Span(Word, Time, usize, Word, i64, Time, &'a str, Word),
+}
+
 /// A run, or the parts of it that matter most.
 #[derive(Default)]
 pub struct Film {
@@ -62,7 +101,8 @@ pub struct Film {
 
 impl Observer for Film {
     fn begin(&mut self, hosts: &[&str], nodes: usize) {
-        (self.hosts, self.nodes) = (hosts.iter().map(|name| name.to_string()).collect(), nodes);
+        self.hosts = hosts.iter().map(|name| name.to_string()).collect();
+        self.nodes = nodes;
     }
 
     fn see(&mut self, at_ns: Time, seen: &Seen<'_>) {
@@ -153,26 +193,26 @@ impl Film {
     }
 
     /// As data that takes no more than so many bytes of a page.
-    pub fn cut(mut self, room_bytes: usize, violations: &[Violation]) -> Value {
+    pub fn cut(&mut self, room_bytes: usize, violations: &[Violation]) -> FilmData<'_> {
         violations.iter().for_each(|violation| self.mark(violation.at_ns, Mark::Main));
-        let mut data = json!({ "hosts": self.hosts, "nodes": self.nodes });
-        let mut room_bytes = room_bytes.saturating_sub(embedded(&data).len() + SPARE_BYTES);
+        let cluster = Cluster { hosts: self.hosts.clone(), nodes: self.nodes };
+        let mut room_bytes = room_bytes.saturating_sub(embedded(&cluster).len() + SPARE_BYTES);
         let mut words = vec![""];
+        let mut reels = BTreeMap::new();
         for (name, part, reel) in self.reels() {
-            let bytes = |row: &Row| embedded(&row.json(&mut words)).len() + 1;
+            let bytes = |row: &Row| embedded(&row.data(&mut words)).len() + 1;
             room_bytes -= reel.thin(Mark::Faint, room_bytes / part, bytes);
-            data["reels"][name]["rows"] = reel.items().map(|row| row.json(&mut words)).collect();
-            data["reels"][name]["gaps"] = json!(reel.gaps());
+            let gaps = reel.gaps();
+            let rows = reel.items().map(|row| row.data(&mut words)).collect();
+            reels.insert(name, ReelData { rows, gaps });
         }
-        data["words"] = json!(words);
-        data
+        FilmData { cluster, reels, words }
     }
 }
 
 impl Row {
-    /// Kind, time, host, thread, cause (a frame, -1 a timer, 0 neither), and what the kind has besides. Later
-    /// times count from the first; -1 is never.
-    fn json(&self, words: &mut Vec<&'static str>) -> Value {
+    /// The row as it is embedded. Its new strings are appended to `words`.
+    fn data(&self, words: &mut Vec<&'static str>) -> RowData<'_> {
         let mut number = |word: &'static str| {
             words.iter().position(|known| *known == word).unwrap_or_else(|| {
                 words.push(word);
@@ -190,20 +230,21 @@ impl Row {
         match &self.what {
             What::Event { source, word, text, weight } => {
                 let [kind, source, word] = ["event", source, word].map(number);
-                json!([kind, at, host, thread, cause, source, word, text, *weight as u8])
+                RowData::Event(kind, at, host, thread, cause, source, word, text, *weight as u8)
             }
             What::Message(m) => {
                 let [kind, class, lost, trouble] =
                     ["message", m.class, m.lost, m.trouble].map(number);
                 let [came, read] =
                     [m.arrived_ns, m.read_ns].map(|ns| ns.map_or(-1, |ns| (ns - at) as i64));
-                json!([
+                RowData::Message(
                     kind, at, host, thread, cause, m.frame, m.to, class, m.bytes, came, read, lost,
-                    trouble
-                ])
+                    trouble,
+                )
             }
             What::Span { kind, to_ns, name, end } => {
-                json!([number(kind.word()), at, host, thread, cause, to_ns - at, name, number(end)])
+                let [kind, end] = [kind.word(), end].map(number);
+                RowData::Span(kind, at, host, thread, cause, to_ns - at, name, end)
             }
         }
     }

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kernel::Time;
 use kernel::event::{ClientEvent, KernelEvent, OpEnd};
+use kernel::json;
 use kernel::observe::Seen;
-use serde_json::json;
 
 /// The how manieth event, and when.
 type Moment = (u64, Time);
@@ -53,8 +53,10 @@ impl History {
         match event.downcast_ref() {
             Some(KernelEvent::Phase { name: "blackout" }) => self.dark = self.now,
             Some(KernelEvent::Fault { kind, text }) => {
-                let line =
-                    format!(":process :nemesis, :type :info, :f :{kind}, :value {}", json!(text));
+                let line = format!(
+                    ":process :nemesis, :type :info, :f :{kind}, :value {}",
+                    json::to_string(text)
+                );
                 self.faults.push((self.now, line));
             }
             _ => event.downcast_ref().into_iter().for_each(|event| self.client(event)),
@@ -118,7 +120,7 @@ impl History {
             Some(old) => ("cas", [(); 2].map(|()| format!("[{} {value}]", edn(old)))),
             None => ("write", [value.clone(), value]),
         };
-        (f, values.map(|value| format!("[{} {value}]", json!(op.key))))
+        (f, values.map(|value| format!("[{} {value}]", json::to_string(&op.key))))
     }
 
     /// The whole history; `None` if nobody asked anything of a key.

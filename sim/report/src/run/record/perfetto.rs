@@ -10,12 +10,13 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
+use std::ops::Not;
 use std::path::{Path, PathBuf};
 
 use kernel::Time;
 use kernel::observe::{Actor, Cause, Observer, Seen, Step};
 use kernel::outcome::Outcome;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::spans::{Kind, Span, faults};
 use crate::run::page::fired;
@@ -47,6 +48,94 @@ fn cause(by: Actor) -> String {
     }
 }
 
+/// A trace event. Events are serialized directly, for speed, so the fields are declared in alphabetical order.
+#[derive(Default, Serialize)]
+struct TraceEvent<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    args: Option<Args<'a>>,
+    /// Connects the two ends of a flow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bind_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cat: Option<&'a str>,
+    /// In microseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dur: Option<f64>,
+    #[serde(skip_serializing_if = "Not::not")]
+    flow_in: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    flow_out: bool,
+    /// Connects the two ends of an overlapping slice.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id2: Option<LocalId>,
+    name: &'a str,
+    /// The phase: `X` for a complete slice, `b` and `e` for the ends of an overlapping one, `M` for metadata.
+    ph: &'a str,
+    pid: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tid: Option<usize>,
+    /// In microseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ts: Option<f64>,
+}
+
+#[derive(Serialize)]
+struct LocalId {
+    local: String,
+}
+
+/// The details that Perfetto shows for an event, in alphabetical order too.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Args<'a> {
+    Empty {},
+    Name {
+        name: &'a str,
+    },
+    Text {
+        text: &'a str,
+    },
+    Event {
+        cause: String,
+        text: String,
+    },
+    Fault {
+        hosts: String,
+        text: Option<String>,
+    },
+    Span {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        end: Option<&'a str>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        text: Option<&'a str>,
+    },
+    Sent {
+        bytes: u64,
+        cause: String,
+        message: u64,
+        to: String,
+    },
+    Delivery {
+        from: String,
+        message: u64,
+        /// Why the message was lost.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        why: Option<&'a str>,
+    },
+}
+
+impl<'a> TraceEvent<'a> {
+    fn new(category: &'a str, name: &'a str, args: Args<'a>) -> TraceEvent<'a> {
+        TraceEvent { cat: Some(category), name, args: Some(args), ..TraceEvent::default() }
+    }
+
+    /// Names a process or a thread.
+    fn metadata(kind: &'a str, pid: usize, tid: Option<usize>, name: &'a str) -> TraceEvent<'a> {
+        let args = Some(Args::Name { name });
+        TraceEvent { ph: "M", name: kind, pid, tid, args, ..TraceEvent::default() }
+    }
+}
+
 /// A file that is being written.
 pub struct Perfetto {
     path: PathBuf,
@@ -67,56 +156,68 @@ impl Perfetto {
         Ok(Perfetto { path: path.into(), file, events: 0, hosts, tids, under_way })
     }
 
-    fn write(&mut self, event: &Value) {
-        let before = if self.events == 0 { "[" } else { "," };
+    fn write(&mut self, event: &TraceEvent<'_>) {
+        let mut line = Vec::with_capacity(256);
+        line.extend_from_slice(if self.events == 0 { b"[\n" } else { b",\n" });
+        serde_json::to_writer(&mut line, event).expect("a trace event has no maps");
         self.events += 1;
         if let Ok(file) = &mut self.file
-            && let Err(error) = file.write_all(format!("{before}\n{event}").as_bytes())
+            && let Err(error) = file.write_all(&line)
         {
             self.file = Err(error);
         }
     }
 
     /// A slice of a thread's track.
-    fn slice(&mut self, track: Track, (from_ns, to_ns): (Time, Time), mut event: Value) {
+    fn slice(&mut self, track: Track, (from_ns, to_ns): (Time, Time), mut event: TraceEvent<'_>) {
         // A thread with the number of a process would be taken for that one's main thread.
         let fresh = pid(self.hosts.len()) + self.tids.len();
         let pid = track.0;
         let tid = *self.tids.entry(track).or_insert(fresh);
         if tid == fresh {
-            let args = json!({"name": track.1});
-            self.write(
-                &json!({"ph": "M", "name": "thread_name", "pid": pid, "tid": tid, "args": args}),
-            );
+            self.write(&TraceEvent::metadata("thread_name", pid, Some(tid), track.1));
         }
-        (event["ph"], event["pid"], event["tid"]) = (json!("X"), json!(pid), json!(tid));
-        (event["ts"], event["dur"]) = (json!(micros(from_ns)), json!(micros(to_ns - from_ns)));
+        event.ph = "X";
+        event.pid = pid;
+        event.tid = Some(tid);
+        event.ts = Some(micros(from_ns));
+        event.dur = Some(micros(to_ns - from_ns));
         self.write(&event);
     }
 
     /// A slice that may overlap others; those of one name share a track.
-    fn overlapping(&mut self, pid: usize, (from_ns, to_ns): (Time, Time), mut event: Value) {
-        (event["pid"], event["id2"]) =
-            (json!(pid), json!({"local": format!("{:#x}", self.events)}));
+    fn overlapping(
+        &mut self,
+        pid: usize,
+        (from_ns, to_ns): (Time, Time),
+        mut event: TraceEvent<'_>,
+    ) {
+        event.pid = pid;
+        event.id2 = Some(LocalId { local: format!("{:#x}", self.events) });
         for (phase, at_ns) in [("b", from_ns), ("e", to_ns)] {
-            (event["ph"], event["ts"]) = (json!(phase), json!(micros(at_ns)));
+            event.ph = phase;
+            event.ts = Some(micros(at_ns));
             self.write(&event);
-            event["args"] = json!({});
+            event.args = Some(Args::Empty {});
         }
     }
 
     pub(super) fn span(&mut self, span: &Span) {
         let pid = pid(span.by.host);
         let time = (span.from_ns, span.to_ns);
-        let mut event = json!({"cat": span.kind.word(), "name": span.name});
-        if !span.end.is_empty() {
-            event["args"]["end"] = json!(span.end);
-        }
+        let end = Some(span.end).filter(|end| !end.is_empty());
+        let mut event = TraceEvent {
+            cat: Some(span.kind.word()),
+            name: &span.name,
+            args: end.map(|_| Args::Span { end, text: None }),
+            ..TraceEvent::default()
+        };
         match span.kind {
             Kind::Role => self.slice((pid, "role"), time, event),
             Kind::Work => self.slice(track(span.by), time, event),
             Kind::Operation => {
-                (event["name"], event["args"]["text"]) = (json!("operation"), json!(span.name));
+                event.name = "operation";
+                event.args = Some(Args::Span { end, text: Some(&span.name) });
                 self.overlapping(pid, time, event);
             }
             Kind::Pause | Kind::Stall | Kind::Sync => self.overlapping(pid, time, event),
@@ -124,31 +225,30 @@ impl Perfetto {
     }
 
     fn step(&mut self, at_ns: Time, frame: u64, step: Step) {
-        let (verb, thread) = match step {
-            Step::Read(thread) => ("read", thread),
-            Step::Lost(_) => ("lost", "lost messages"),
+        let (verb, thread, why) = match step {
+            Step::Read(thread) => ("read", thread, None),
+            Step::Lost(why) => ("lost", "lost messages", Some(why)),
             Step::Held | Step::Damaged | Step::Arrived => return,
         };
         let Some((from, to, class)) = self.under_way.remove(&frame) else { return };
-        let mut event = json!({
-            "cat": "message", "name": format!("{verb} {class}"),
-            "bind_id": format!("{frame:#x}"), "flow_in": true,
-            "args": {"message": frame, "from": self.hosts[from]},
-        });
-        if let Step::Lost(why) = step {
-            event["args"]["why"] = json!(why);
-        }
+        let name = format!("{verb} {class}");
+        let args = Args::Delivery { from: self.hosts[from].clone(), message: frame, why };
+        let event = TraceEvent {
+            bind_id: Some(format!("{frame:#x}")),
+            flow_in: true,
+            ..TraceEvent::new("message", &name, args)
+        };
         self.slice((pid(to), thread), (at_ns, at_ns), event);
     }
 
     pub(super) fn finish(mut self, outcome: &Outcome) -> Result<(), Error> {
         for (fault, to_ns) in faults(outcome) {
-            let args = json!({"hosts": fault.hosts.join(","), "text": fired(fault).last()});
-            let event = json!({"cat": "plan", "name": fault.kind, "args": args});
+            let args = Args::Fault { hosts: fault.hosts.join(","), text: fired(fault).pop() };
+            let event = TraceEvent::new("plan", &fault.kind, args);
             self.overlapping(STORM, (fault.at, to_ns), event);
         }
         for v in &outcome.violations {
-            let event = json!({"cat": "violation", "name": v.check, "args": {"text": v.text}});
+            let event = TraceEvent::new("violation", &v.check, Args::Text { text: &v.text });
             self.slice((STORM, "violations"), (v.at_ns, v.at_ns), event);
         }
         let ended =
@@ -161,9 +261,7 @@ impl Observer for Perfetto {
     fn begin(&mut self, hosts: &[&str], _: usize) {
         self.hosts = hosts.iter().map(|name| name.to_string()).collect();
         for (pid, name) in (STORM..).zip(["storm"].iter().chain(hosts)) {
-            self.write(
-                &json!({"ph": "M", "name": "process_name", "pid": pid, "args": {"name": name}}),
-            );
+            self.write(&TraceEvent::metadata("process_name", pid, None, name));
         }
     }
 
@@ -171,17 +269,20 @@ impl Observer for Perfetto {
         match *seen {
             Seen::Event { by, event } => {
                 let track = if event.source() == "phase" { (STORM, "phases") } else { track(by) };
-                let args = json!({"text": event.text(), "cause": cause(by)});
-                let event = json!({"cat": event.source(), "name": event.word(), "args": args});
+                let args = Args::Event { cause: cause(by), text: event.text() };
+                let event = TraceEvent::new(event.source(), event.word(), args);
                 self.slice(track, (at_ns, at_ns), event);
             }
             Seen::Sent { by, frame, to, class, bytes } => {
                 self.under_way.insert(frame, (by.host, to, class));
-                let event = json!({
-                    "cat": "message", "name": format!("send {class}"),
-                    "bind_id": format!("{frame:#x}"), "flow_out": true,
-                    "args": {"message": frame, "to": self.hosts[to], "bytes": bytes, "cause": cause(by)},
-                });
+                let name = format!("send {class}");
+                let to = self.hosts[to].clone();
+                let args = Args::Sent { bytes, cause: cause(by), message: frame, to };
+                let event = TraceEvent {
+                    bind_id: Some(format!("{frame:#x}")),
+                    flow_out: true,
+                    ..TraceEvent::new("message", &name, args)
+                };
                 self.slice(track(by), (at_ns, at_ns), event);
             }
             Seen::Frame { frame, step } => self.step(at_ns, frame, step),
