@@ -5,10 +5,10 @@
 //! Left out: measures and checks, which say what they are themselves.
 
 /// A word and its meaning.
-pub type Meaning = (&'static str, &'static str);
+pub(crate) type Meaning = (&'static str, &'static str);
 
 /// What is printed besides headings: the kind, and its words.
-pub const KINDS: &[(&str, &[Meaning])] = &[
+pub(crate) const KINDS: &[(&str, &[Meaning])] = &[
     ("verdict on a run", VERDICTS),
     ("class of a failure", CLASSES),
     ("reason for which a fault did nothing", REASONS),

@@ -1,4 +1,4 @@
-//! Pages to look at: one file each, without a server and without a network. Every page is a [`Sheet`], which
+//! Pages to look at: one file each, without a server and without a network. Every page is a `Sheet`, which
 //! brings the look, the keys and the tables that all of them share; what is on it is [`Html`], which can be
 //! made of text only by escaping it, so users' names, keys and values stay text.
 //!
@@ -9,6 +9,9 @@ mod chart;
 mod markup;
 mod sheet;
 
-pub use chart::{charted, heat, plane};
-pub use markup::{Html, command, number, preformatted, table, text};
-pub use sheet::{Sheet, Tone, embedded};
+pub(crate) use chart::charted;
+pub use chart::{heat, plane};
+pub use markup::{Html, preformatted};
+pub(crate) use markup::{command, number, table, text};
+pub use sheet::Tone;
+pub(crate) use sheet::{Sheet, embedded};

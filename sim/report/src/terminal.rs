@@ -31,7 +31,7 @@ pub fn err(text: &str) {
 }
 
 /// Writes the program's own terminal controls and workflow commands to stderr, unescaped.
-pub fn err_raw(text: &str) {
+pub(crate) fn err_raw(text: &str) {
     let mut stderr = io::stderr().lock();
     let _ = stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush());
 }

@@ -5,7 +5,7 @@ pub use kernel::text::{clipped, grouped};
 /// Text with its long exact quantities as people read them: times from 1 ms up in milliseconds to three
 /// places, shorter ones in microseconds, sizes from 1 000 bytes up in kilobytes. Only what is shown goes
 /// through here, never what replays.
-pub fn legible(text: &str) -> String {
+pub(crate) fn legible(text: &str) -> String {
     let word = |word: &str| {
         let (head, comma) = word.strip_suffix(',').map_or((word, ""), |head| (head, ","));
         let number = |unit: &str| head.strip_suffix(unit)?.parse::<u64>().ok();

@@ -27,7 +27,7 @@ use host::text::quoted;
 use kernel::origin::Origin;
 use kernel::session::Session;
 
-pub use evidence::quoting;
+pub(crate) use evidence::quoting;
 
 /// Of a run whose evidence was not kept.
 static NO_EVIDENCE: LazyLock<Evidence> = LazyLock::new(Evidence::default);
@@ -195,7 +195,7 @@ impl<'a> Page<'a> {
     }
 
     /// The violation that decides: the first that is not a symptom.
-    pub fn deciding(&self) -> Option<&Violation> {
+    pub(crate) fn deciding(&self) -> Option<&Violation> {
         self.outcome.class?;
         let expected = |check: &str| {
             let symptoms = self.scenario.shows.iter().flat_map(|s| &s.symptoms);
@@ -280,13 +280,13 @@ impl<'a> Page<'a> {
     }
 
     /// The lines that matter, so many at most; `None` without a trace.
-    pub fn story(&self, most: usize) -> Option<String> {
+    pub(crate) fn story(&self, most: usize) -> Option<String> {
         let trace = &self.outcome.trace;
         (!trace.is_empty()).then(|| story::render(trace, &self.choice(most), self.paint))
     }
 
     /// Which lines of the trace those are.
-    pub fn choice(&self, most: usize) -> story::Choice {
+    pub(crate) fn choice(&self, most: usize) -> story::Choice {
         let trace = &self.outcome.trace;
         match self.deciding() {
             _ if !self.evidence.operations.is_empty() => {
@@ -416,7 +416,7 @@ fn diagnosed(diagnosis: &Diagnosis) -> String {
 }
 
 /// A verdict in capitals.
-pub fn capitals(verdict: Verdict) -> String {
+pub(crate) fn capitals(verdict: Verdict) -> String {
     verdict.word().replace('_', " ").to_uppercase()
 }
 
@@ -436,7 +436,7 @@ fn verdict(outcome: &Outcome, paint: Paint) -> String {
 }
 
 /// A line of the plan that acted, as cells.
-pub fn fired(f: &Fired) -> Vec<String> {
+pub(crate) fn fired(f: &Fired) -> Vec<String> {
     let params: Vec<String> = f.params.iter().map(|(k, v)| format!("{k} {}", legible(v))).collect();
     let mut last = params.join(", ");
     if f.lasts > 0 {
