@@ -177,7 +177,7 @@ impl Sheet {
 }
 
 #[test]
-fn broken_files_are_refused_with_place_key_and_way_out() {
+fn errors_for_broken_files_are_golden() {
     let dir = scratch("broken");
     fs::write(dir.join("sound.toml"), SOUND).unwrap();
     let sound = command(&dir, &["show", "sound.toml"]).output().unwrap();
@@ -203,7 +203,7 @@ fn broken_files_are_refused_with_place_key_and_way_out() {
 }
 
 #[test]
-fn broken_plans_are_refused_too() {
+fn errors_for_broken_plans_are_golden() {
     let dir = scratch("broken-plans");
     let plans: [(&str, &[u8], &str); 11] = [
         ("scenario", b"[plan]\nscenario = \"swarm\"\nseed = 7\n", "a plan of `swarm`, not of"),
@@ -235,7 +235,7 @@ fn broken_plans_are_refused_too() {
 }
 
 #[test]
-fn slips_of_the_pen_are_wrong_usage() {
+fn usage_errors_are_golden() {
     let slips: [(&str, &str); 17] = [
         ("run swram", "`swarm`"),
         ("run", "SCENARIO"),

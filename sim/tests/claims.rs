@@ -162,7 +162,7 @@ fn every_fitted_constant_moves_a_prediction() {
 const CLAIMED: &str = "sim/tests/claimed.toml";
 
 #[test]
-fn a_small_scoreboard() {
+fn a_small_scoreboard_is_golden() {
     let output = wavetank(&["reproduce", CLAIMED, "--jobs", "1"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     golden("claimed.txt", &String::from_utf8_lossy(&output.stdout));
@@ -216,7 +216,7 @@ fn machines_get_every_row_with_all_its_keys() {
 }
 
 #[test]
-fn broken_claims_are_refused_with_place_and_way_out() {
+fn errors_for_broken_claims_are_golden() {
     let cases: [(&str, (&str, &str), &str); 18] = [
         ("role", ("role = \"predicted\"", "role = \"predcited\""), "did you mean `predicted`?"),
         ("value", ("\"60s\"", "\"60 parsecs\""), "`parsecs` is no unit here"),

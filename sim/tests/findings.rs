@@ -5,12 +5,19 @@ use std::fs;
 use std::path::Path;
 use std::process::Output;
 
-use crate::program::{command, json, root, scratch};
+use crate::program::{command, json, root, run, scratch};
+use crate::seeds;
 
-/// Of these seed 61 fails.
-const VOTES: &str = "sweep swarm --seeds 60..63 --plant vote_before_fsync";
-/// These fail by another check.
-const ACKS: &str = "sweep swarm --seeds 0..4 --plant old_entries_restamped";
+/// A sweep of three seeds, of which the second fails.
+fn votes() -> String {
+    let seed = seeds::get("forgotten_vote");
+    format!("sweep swarm --seeds {}..{} --plant vote_before_fsync", seed - 1, seed + 2)
+}
+
+/// A sweep of four seeds from `first` on, with an injected bug that another check catches.
+fn restamps(first: u64) -> String {
+    format!("sweep swarm --seeds {first}..{} --plant old_entries_restamped", first + 4)
+}
 
 /// Types a line in which `@` is that folder, with sweeps kept there.
 fn typed(dir: &Path, line: &str, github: bool) -> (i32, String, String) {
@@ -29,14 +36,19 @@ fn a_failure_is_told_in_every_form_and_runs_again_from_its_file() {
     let dir = scratch("findings_forms");
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
     let files = "--junit @/j.xml --markdown @/page.md --failed-seeds @/failed";
-    let (code, _, said) = typed(&dir, &format!("{VOTES} {files}"), true);
-    let again = "cargo wavetank run swarm --seed 61 --plant vote_before_fsync";
-    assert_eq!((code, read("failed").as_str()), (1, "61\n"));
+    let (code, _, said) = typed(&dir, &format!("{} {files}", votes()), true);
+    let seed = seeds::get("forgotten_vote");
+    let failing = format!("swarm --seed {seed} --plant vote_before_fsync");
+    let again = &format!("cargo wavetank run {failing}");
+    assert_eq!((code, read("failed")), (1, format!("{seed}\n")));
     assert!(
         said.contains("::error file=sim/scenarios/swarm.toml,title=swarm%3A one_vote_per_term"),
         "{said}"
     );
-    assert!(read("page.md").contains(again) && read("page.md").contains("n5 voted for n4"));
+    let outcome = run(&failing);
+    let message = outcome["violations"][0]["text"].as_str().unwrap();
+    let (first_vote, _) = message.split_once(" and, after").unwrap();
+    assert!(read("page.md").contains(again) && read("page.md").contains(first_vote));
     assert_eq!(read("summary.md"), read("page.md"));
     assert!(read("j.xml").contains(r#"tests="2" failures="1""#) && read("j.xml").contains(again));
 
@@ -51,18 +63,34 @@ fn a_failure_is_told_in_every_form_and_runs_again_from_its_file() {
     assert!(code == 0 && said.contains("no seed to run"), "{said}");
 }
 
+/// The test below needs two adjacent ranges that have the same single kind of failure.
+#[test]
+fn two_sweeps_fail_alike_from_some_seed() {
+    let dir = scratch("findings_alike");
+    let kinds = |first: u64| {
+        typed(&dir, &format!("{} --known @/{first}.jsonl --remember", restamps(first)), false);
+        fs::read_to_string(dir.join(format!("{first}.jsonl"))).unwrap_or_default()
+    };
+    seeds::find("restamped_entries", (0..400).step_by(8), |first| {
+        let found = kinds(first);
+        found.lines().count() == 1 && found == kinds(first + 4)
+    });
+}
+
 #[test]
 fn what_main_has_is_seen_before_and_what_it_has_not_is_new() {
+    let votes = votes();
+    let first = seeds::get("restamped_entries");
     let dir = scratch("findings_known");
     let known = "--known @/known.jsonl";
     assert_eq!(
-        typed(&dir, &format!("{VOTES} {known} --new-only"), false).0,
+        typed(&dir, &format!("{votes} {known} --new-only"), false).0,
         1,
         "nothing is known yet"
     );
-    assert_eq!(typed(&dir, &format!("{ACKS} {known} --remember"), false).0, 1);
+    assert_eq!(typed(&dir, &format!("{} {known} --remember", restamps(first)), false).0, 1);
     // Other seeds, the same kind.
-    let later = format!("{} {known}", ACKS.replace("0..4", "4..8"));
+    let later = format!("{} {known}", restamps(first + 4));
     let (code, page, _) = typed(&dir, &format!("{later} --new-only --junit @/j.xml"), false);
     assert!(code == 0 && page.contains("seen before") && !page.contains("FAIL"), "{page}");
     assert!(
@@ -71,7 +99,7 @@ fn what_main_has_is_seen_before_and_what_it_has_not_is_new() {
             .contains(r#"failures="0" errors="0" skipped="1""#)
     );
     assert_eq!(typed(&dir, &later, false).0, 1, "known, and a failure all the same");
-    assert_eq!(typed(&dir, &format!("{VOTES} {known} --new-only"), false).0, 1);
+    assert_eq!(typed(&dir, &format!("{votes} {known} --new-only"), false).0, 1);
     assert_eq!(
         typed(&dir, &format!("sweep swarm --seeds 0..2 --shard 1/2 {known} --remember"), false).0,
         0
@@ -85,7 +113,7 @@ fn what_main_has_is_seen_before_and_what_it_has_not_is_new() {
 /// The sample of format `known 1`.
 #[test]
 fn kinds_that_an_earlier_version_wrote_are_known() {
-    let line = format!("{VOTES} --known sim/tests/released/known_1.jsonl --new-only");
+    let line = format!("{} --known sim/tests/released/known_1.jsonl --new-only", votes());
     assert_eq!(typed(&scratch("findings_sample"), &line, false).0, 0);
 }
 

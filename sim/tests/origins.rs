@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::program::{command, root, scratch};
+use crate::seeds;
 
 /// Fails in every seed.
 const BUGGY: &str = "sim/tests/mixed.toml --plant log_never_compacted";
@@ -109,11 +110,29 @@ fn a_failure_of_another_build_does_not_pass_silently() {
     assert!(code == 1 && !stderr.contains(WARNING), "it recurred: {stderr}");
 }
 
+/// When the kept plan no longer tears the recovery, update mode replaces it with the plan of a seed that does.
 #[test]
-fn the_plan_of_the_torn_recovery_fails_only_with_the_old_recovery() {
+fn the_plan_of_the_torn_recovery_fails_only_with_the_old_recovery_in_some_seed() {
     let dir = scratch("origins_torn");
-    let run = "run swarm_busy --plan faults/plans/swarm_busy-kernel-703149.toml";
-    assert_eq!(wavetank(&dir, run).0, 0);
-    let (code, page, _) = wavetank(&dir, &format!("{run} --plant recovery_rewrites_tail"));
-    assert!(code == 3 && page.contains("is damaged at byte 0"), "{page}");
+    let plan = |seed: u64| format!("faults/plans/swarm_busy-kernel-{seed}.toml");
+    let tears = |options: &str| {
+        let line = format!("run swarm_busy {options} --plant recovery_rewrites_tail --no-cure");
+        let (code, page, _) = wavetank(&dir, &line);
+        code == 3 && page.contains("is damaged at byte 0")
+    };
+    let old = seeds::get("torn_recovery");
+    let old_tears = tears(&format!("--plan {}", plan(old)));
+    let seed = seeds::find("torn_recovery", 0..1000, |seed| {
+        if seed == old {
+            old_tears
+        } else {
+            tears(&format!("--seed {seed} --keep-plan @/new.toml"))
+        }
+    });
+    if seed != old {
+        fs::copy(dir.join("new.toml"), root().join(plan(seed))).unwrap();
+        fs::remove_file(root().join(plan(old))).unwrap();
+    }
+    seeds::check_quotes("`swarm_busy-kernel-{}`", seed);
+    assert_eq!(wavetank(&dir, &format!("run swarm_busy --plan {} --faults-only", plan(seed))).0, 0);
 }

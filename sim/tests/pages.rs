@@ -1,14 +1,16 @@
 //! The manual as tests read it: the README and every page of `sim/docs`, and whether what a page shows of a
-//! run is what that run prints. A page may leave lines out; `...` stands in their place. Digests are not
-//! compared.
+//! run is what that run prints. Update mode renews what a page shows.
 
 use std::fs;
 use std::path::Path;
+
+use crate::{excerpt, update};
 
 /// The text of every page, by name.
 pub fn all(root: &Path) -> Vec<(String, String)> {
     let pages = fs::read_dir(root.join("sim/docs")).expect("there is a manual");
     let mut paths: Vec<_> = pages.map(|page| page.expect("a page").path()).collect();
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
     paths.push(root.join("README.md"));
     paths.sort();
     let text = |path| fs::read_to_string(path).expect("a page can be read");
@@ -21,36 +23,46 @@ pub fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     page.split(&begin).skip(1).filter_map(|rest| rest.split("```").next()).collect()
 }
 
-/// What pages show of runs: the command behind that beginning, and its output.
-pub fn transcripts(root: &Path, begin: &str) -> Vec<(String, String)> {
-    let mut out = Vec::new();
-    for (_, page) in all(root) {
-        let blocks = blocks(&page, "console");
-        for (command, output) in blocks.iter().filter_map(|block| block.split_once('\n')) {
-            if let Some(command) = command.strip_prefix("$ ").and_then(|c| c.strip_prefix(begin)) {
-                out.push((command.to_string(), output.to_string()));
+/// A `console` block of the manual: a command, and an excerpt of its output.
+pub struct Transcript {
+    page: String,
+    program: &'static str,
+    /// The rest of the command line.
+    pub arguments: String,
+    shown: String,
+}
+
+/// The transcripts whose command line begins with `program`.
+pub fn transcripts(root: &Path, program: &'static str) -> Vec<Transcript> {
+    let mut found = Vec::new();
+    for (page, text) in all(root) {
+        for (line, shown) in blocks(&text, "console").iter().filter_map(|b| b.split_once('\n')) {
+            if let Some(arguments) = line.strip_prefix("$ ").and_then(|l| l.strip_prefix(program)) {
+                found.push(Transcript {
+                    page: page.clone(),
+                    program,
+                    arguments: arguments.to_string(),
+                    shown: shown.to_string(),
+                });
             }
         }
     }
-    out
+    found
 }
 
-/// Asserts that a run prints what a page shows of it.
-pub fn compare(command: &str, shown: &str, printed: &str) {
-    fn lines(text: &str) -> Vec<&str> {
-        text.trim_end().lines().map(|l| l.split("; digest ").next().unwrap_or(l)).collect()
-    }
-    let shown = lines(shown);
-    let printed = lines(printed);
-    let mut rest = &printed[..];
-    for (n, piece) in shown.split(|line| *line == "...").enumerate() {
-        let most = if n == 0 { 0 } else { rest.len() };
-        let found = (0..=most).find(|at| rest[*at..].starts_with(piece));
-        let at = found.unwrap_or_else(|| {
-            panic!("{command}\nshown:\n{}\nprinted:\n{}", piece.join("\n"), printed.join("\n"))
+impl Transcript {
+    /// Asserts that the page shows an excerpt of `printed`. Update mode renews one that is out of date.
+    pub fn check(&self, printed: &str) {
+        update::require_marker("golden");
+        let Transcript { page, program, arguments, shown } = self;
+        let Err(difference) = excerpt::check(shown, printed) else { return };
+        let command = format!("$ {program}{arguments}\n");
+        assert!(update::enabled(), "{page}: {command}{difference}\n{}", update::HINT);
+        let renewed = excerpt::renew(shown, printed).unwrap_or_else(|difference| {
+            panic!("{page}: the output has no similar lines; edit the page\n{command}{difference}")
         });
-        rest = &rest[at + piece.len()..];
+        update::edit_file(Path::new(page), |text| {
+            text.replace(&format!("{command}{shown}```"), &format!("{command}{renewed}```"))
+        });
     }
-    let open = shown.last() == Some(&"...");
-    assert!(open || rest.is_empty(), "{command}\nalso prints:\n{}", rest.join("\n"));
 }

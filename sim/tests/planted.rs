@@ -1,19 +1,27 @@
 //! How a plant is sought: seeds of a scenario from 0 on, until the check that is there for it trips. Nothing
 //! else may trip but what is named as its consequence, and the same seeds without the plant trip nothing. The
 //! check must tell with all its neighbours muted, and with the check muted as well nothing may be left that
-//! tells. A change that moves seeds needs no new numbers; the limit says how rare a catch may be.
+//! tells. The limit says how rare a catch may be. `sim/regenerate` records in `seeds.txt` where each search
+//! ended, and a normal run tries those seeds first.
 //!
 //! Two things cannot be had of every plant, and it says so. A node that stops over what the defect did to it
 //! is reported by the kernel, and nobody can mute that. And where another check sees the same defect at an
 //! earlier event, it is muted while the plant is sought, and must see it when it is not.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
 use std::ops::Range;
+use std::sync::Mutex;
 
-use crate::program;
+use serde_json::Value;
+
+use crate::{program, seeds, update};
 
 /// Seeds that are tried at once.
 const AT_ONCE: u64 = 4;
+/// Update mode searches this many times a plant's limit, and reports a catch beyond the limit. When all seeds
+/// move, some of the hundred searches exceed their limits by chance.
+const UPDATE_FACTOR: u64 = 10;
 /// What reports a node that stops.
 const KERNEL: &str = "kernel";
 
@@ -57,12 +65,22 @@ pub const fn plant(
 pub fn tripped_by_seed(test: &str, line: &str) -> BTreeMap<u64, BTreeSet<String>> {
     let out = program::scratch(&format!("plants_{test}"));
     let runs = program::json(&format!("sweep {line} --out {}", out.display()));
-    let failed = runs.iter().filter(|o| o["verdict"] == "fail");
-    let checks = |o: &serde_json::Value| {
+    failures(runs)
+}
+
+/// The checks that each failed run tripped, by seed.
+fn failures(runs: impl IntoIterator<Item = Value>) -> BTreeMap<u64, BTreeSet<String>> {
+    let failed = runs.into_iter().filter(|o| o["verdict"] == "fail");
+    let checks = |o: &Value| {
         let violations = o["violations"].as_array().expect("a list").iter();
         violations.map(|v| v["check"].as_str().expect("a word").to_string()).collect()
     };
-    failed.map(|o| (o["seed"].as_u64().expect("a number"), checks(o))).collect()
+    failed.map(|o| (o["seed"].as_u64().expect("a number"), checks(&o))).collect()
+}
+
+/// Runs the seeds one by one. A sweep would also replay the kept plans and run each failing seed twice.
+fn run_each(line: &str, seeds: impl IntoIterator<Item = u64>) -> BTreeMap<u64, BTreeSet<String>> {
+    failures(seeds.into_iter().map(|seed| program::run(&format!("{line} --seed {seed}"))))
 }
 
 /// All checks that seeds of a sweep tripped.
@@ -90,13 +108,15 @@ impl Plant {
         Plant { stops_a_node: true, ..self }
     }
 
-    /// What its seeds trip with these checks muted. A node that may give up is no news.
-    fn sweep(&self, seeds: Range<u64>, muted: &BTreeSet<&str>) -> BTreeMap<u64, BTreeSet<String>> {
+    /// What the seeds trip with these checks muted. A node that may give up is no news.
+    fn run(
+        &self,
+        seeds: impl IntoIterator<Item = u64>,
+        muted: &BTreeSet<&str>,
+    ) -> BTreeMap<u64, BTreeSet<String>> {
         let mute: String = muted.iter().map(|check| format!(" --mute {check}")).collect();
-        let Plant { word, check, scenario, .. } = self;
-        let Range { start, end } = seeds;
-        let line = format!("{scenario} --seeds {start}..{end} --plant {word}{mute}");
-        let mut tripped = tripped_by_seed(&format!("{word}_{check}"), &line);
+        let Plant { word, scenario, .. } = self;
+        let mut tripped = run_each(&format!("{scenario} --plant {word}{mute}"), seeds);
         if self.stops_a_node {
             tripped.values_mut().for_each(|checks| checks.retain(|c| c != KERNEL));
             tripped.retain(|_, checks| !checks.is_empty());
@@ -104,13 +124,21 @@ impl Plant {
         tripped
     }
 
-    /// Tries seeds until the plant is caught; those among which it was.
-    fn is_caught(&self) -> Range<u64> {
+    /// The name under which the first seed of the catching range is recorded.
+    fn seed_name(&self) -> String {
+        let scenario = self.scenario.trim_start_matches("sim/tests/").trim_end_matches(".toml");
+        format!("plant/{}/{}/{scenario}", self.word, self.check)
+    }
+
+    /// Tries ranges of seeds until the plant is caught. Returns the last range, and its seeds that failed.
+    fn is_caught(&self) -> (Range<u64>, Vec<u64>) {
         let Plant { word, check, then, first, scenario, limit, .. } = self;
         let muted: BTreeSet<&str> = first.iter().copied().collect();
-        for from in (0..*limit).step_by(AT_ONCE as usize) {
-            let seeds = from..from + AT_ONCE;
-            let caught = self.sweep(seeds.clone(), &muted);
+        let recorded = seeds::lookup(&self.seed_name()).filter(|_| !update::enabled());
+        let end = if update::enabled() { limit * UPDATE_FACTOR } else { *limit };
+        for from in recorded.into_iter().chain((0..end).step_by(AT_ONCE as usize)) {
+            let range = from..from + AT_ONCE;
+            let caught = self.run(range.clone(), &muted);
             let named = |c: &String| c == check || then.contains(&c.as_str());
             let all_named = caught.values().flatten().all(named);
             assert!(all_named, "{caught:?} by {word} in {scenario}");
@@ -118,46 +146,57 @@ impl Plant {
                 continue;
             };
             if !first.is_empty() {
-                let sooner = self.sweep(*seed..seed + 1, &BTreeSet::new());
+                let sooner = self.run([*seed], &BTreeSet::new());
                 let named = |c: &String| first.contains(&c.as_str()) || named(c);
                 assert!(!sooner.is_empty(), "{word}: seed {seed} with nothing muted");
                 assert!(sooner.values().flatten().all(named), "{sooner:?} by {word}");
             }
-            return seeds;
+            if update::enabled() {
+                seeds::record(&self.seed_name(), from);
+                if from >= *limit {
+                    // The test harness would capture `eprintln!`.
+                    let note =
+                        format!("RARE  {word}: first caught in seed {seed}, limit {limit}\n");
+                    std::io::stderr().write_all(note.as_bytes()).unwrap();
+                }
+            }
+            return (range, caught.into_keys().collect());
         }
-        panic!("{check} caught no {word} among {limit} seeds of {scenario}");
+        panic!("{check} caught no {word} among {end} seeds of {scenario}");
     }
 
-    /// The check needs no other to catch the plant among these seeds, and without it and what is named
-    /// beside it the same seeds pass.
-    fn is_told_by_its_check(&self, seeds: Range<u64>) {
+    /// The check needs no other to catch the plant in the seeds that failed, and without it and what is
+    /// named beside it they pass. Muting checks cannot make the other seeds fail, so they do not run again.
+    fn is_told_by_its_check(&self, failed: Vec<u64>) {
         let Plant { word, check, then, first, .. } = self;
         let others = then.iter().chain(*first).chain(DIVERGED).copied().filter(|c| c != check);
         let mut muted: BTreeSet<&str> = others.collect();
-        let alone: BTreeSet<String> =
-            self.sweep(seeds.clone(), &muted).into_values().flatten().collect();
-        assert_eq!(alone, only(check), "{word}: {check} alone");
+        let alone = self.run(failed, &muted);
+        let checks: BTreeSet<String> = alone.values().flatten().cloned().collect();
+        assert_eq!(checks, only(check), "{word}: {check} alone");
         muted.insert(check);
-        let left = self.sweep(seeds, &muted);
+        let left = self.run(alone.into_keys(), &muted);
         assert!(left.is_empty(), "{left:?} by {word} without {check} and {then:?}");
     }
+}
+
+/// Asserts that seeds `0..end` pass without a plant. Each seed runs in the first test that asks for it.
+fn assert_sound(scenario: &'static str, end: u64) {
+    static CLAIMED: Mutex<BTreeSet<(&str, u64)>> = Mutex::new(BTreeSet::new());
+    let unclaimed = (0..end).filter(|seed| CLAIMED.lock().unwrap().insert((scenario, *seed)));
+    let failed = run_each(scenario, unclaimed);
+    assert!(failed.is_empty(), "{scenario} without a plant: {failed:?}");
 }
 
 /// Every plant is caught by its check, and escapes without it; the same seeds without it are sound. What
 /// the kernel alone reports escapes nobody.
 pub fn all_are_caught(plants: &[Plant]) {
-    let mut sought: BTreeMap<&str, u64> = BTreeMap::new();
+    update::require_marker("plants");
     for plant in plants {
-        let seeds = plant.is_caught();
-        let most = sought.entry(plant.scenario).or_default();
-        *most = seeds.end.max(*most);
+        let (range, failed) = plant.is_caught();
         if plant.check != KERNEL {
-            plant.is_told_by_its_check(seeds);
+            plant.is_told_by_its_check(failed);
         }
-    }
-    for (scenario, seeds) in sought {
-        let name = format!("{}_{}", scenario.replace(['/', '.'], "_"), plants[0].word);
-        let without = tripped(&name, &format!("{scenario} --seeds 0..{seeds}"));
-        assert!(without.is_empty(), "{scenario} without a plant: {without:?}");
+        assert_sound(plant.scenario, range.end);
     }
 }

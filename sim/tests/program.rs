@@ -1,6 +1,6 @@
 //! The built program as these tests use it: run in the project's folder, with none of the variables that it
 //! honours, its output read as text or as JSON lines. Scratch folders lie below target/tmp. Golden files lie
-//! in sim/tests/golden and are rewritten by `UPDATE=1 cargo test --release`, never by hand.
+//! in sim/tests/golden and are rewritten by `sim/regenerate`, never by hand.
 
 use std::fs;
 use std::io::Write;
@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
+
+use crate::update;
 
 /// Prints that a test leaves something out for want of a tool. Under `.ci/run`, which sets
 /// `CI_REQUIRE_TOOLS`, it fails the test instead.
@@ -90,10 +92,11 @@ pub fn scratch(name: &str) -> PathBuf {
     dir
 }
 
-/// Compares with a golden file, or writes it if `UPDATE` (or, as it was once called, `BLESS`) is set.
+/// Compares with a golden file, or writes it in update mode.
 pub fn golden(file: &str, text: &str) {
+    update::require_marker("golden");
     let path = root().join("sim/tests/golden").join(file);
-    if ["UPDATE", "BLESS"].iter().any(|name| std::env::var_os(name).is_some()) {
+    if update::enabled() {
         fs::write(&path, text).expect("a golden file can be written");
         return;
     }
@@ -108,9 +111,10 @@ pub fn golden(file: &str, text: &str) {
         }
         assert!(
             now == then,
-            "sim/tests/golden/{file}:{line}\n- {}\n+ {}\nif this is meant: UPDATE=1 cargo test --release",
+            "sim/tests/golden/{file}:{line}\n- {}\n+ {}\n{}",
             then.unwrap_or("(ended)"),
-            now.unwrap_or("(ended)")
+            now.unwrap_or("(ended)"),
+            update::HINT
         );
     }
 }

@@ -8,8 +8,16 @@ use std::process::Output;
 use serde_json::Value;
 
 use crate::program::{json, scratch, wavetank};
+use crate::seeds;
 
-const FAILING: &str = "swarm --seed 61 --plant vote_before_fsync";
+fn with_forgotten_votes(seed: u64) -> String {
+    format!("swarm --seed {seed} --plant vote_before_fsync")
+}
+
+/// The arguments of a run that fails.
+fn failing() -> String {
+    with_forgotten_votes(seeds::get("forgotten_vote"))
+}
 
 fn typed(line: &str) -> Output {
     wavetank(&line.split_whitespace().collect::<Vec<_>>())
@@ -35,11 +43,29 @@ fn trace(name: &str, run: &str) -> Vec<Value> {
     serde_json::from_str(&written(name, &format!("run {run} --no-cure --perfetto"))).unwrap()
 }
 
+/// The events whose name begins with `prefix`.
+fn with_prefix<'a>(events: &'a [Value], prefix: &'a str) -> impl Iterator<Item = &'a Value> {
+    events.iter().filter(move |e| e["name"].as_str().is_some_and(|name| name.starts_with(prefix)))
+}
+
+/// What the tests below need of the failing run: a single leader with many heartbeats in the first second,
+/// and lost messages.
+pub fn has_calm_start_and_lost_messages(seed: u64) -> bool {
+    let events = trace("candidate", &with_forgotten_votes(seed));
+    let named = |prefix| with_prefix(&events, prefix);
+    let early = |e: &&Value| e["ts"].as_f64() < Some(1e6);
+    named("leader, term ").filter(early).map(|e| &e["name"]).eq(&["leader, term 1"])
+        && named("send heartbeat").filter(early).count() > 50
+        && named("lost ").count() > 0
+}
+
 #[test]
 fn a_recorded_run_is_the_same_run() {
+    let failing = failing();
+    let untraced = format!("{failing} --trace off");
     let runs = [
-        FAILING,
-        "swarm --seed 61 --plant vote_before_fsync --trace off",
+        failing.as_str(),
+        untraced.as_str(),
         "swarm_broker --seed 2 --format json",
         "sim/tests/grid.toml --format json",
         "sim/tests/damaged_frames.toml --format json",
@@ -53,8 +79,8 @@ fn a_recorded_run_is_the_same_run() {
         assert_eq!(stdout(&typed(&format!("run {run} --report /dev/null"))), plain);
     }
     assert_eq!(
-        json(&format!("run {FAILING} --perfetto /dev/null")),
-        json(&format!("run {FAILING}"))
+        json(&format!("run {failing} --perfetto /dev/null")),
+        json(&format!("run {failing}"))
     );
 }
 
@@ -64,7 +90,7 @@ fn a_message_ends_once_and_causes_only_what_its_reader_does_later() {
     let mut read = BTreeMap::new();
     let mut lost = 0;
     let mut caused = 0;
-    for event in &trace("causes", FAILING) {
+    for event in &trace("causes", &failing()) {
         let args = &event["args"];
         let message = format!("message {}", args["message"]);
         if let Some(cause) = args["cause"].as_str().filter(|cause| cause.starts_with("message")) {
@@ -89,7 +115,7 @@ fn a_message_ends_once_and_causes_only_what_its_reader_does_later() {
 
 #[test]
 fn heartbeats_come_from_timers_and_their_answers_from_heartbeats() {
-    let events = trace("heartbeats", FAILING);
+    let events = trace("heartbeats", &failing());
     let leader = &events.iter().find(|e| e["name"] == "leader, term 1").unwrap()["pid"];
     let idle = |e: &&Value| e["name"] == "send heartbeat" && e["ts"].as_f64() < Some(1e6);
     let beats: Vec<&Value> = events.iter().filter(idle).collect();
@@ -104,16 +130,24 @@ fn heartbeats_come_from_timers_and_their_answers_from_heartbeats() {
     }
 }
 
-/// In this seed a client's request reaches a node that stands still, and is there when it goes on.
+/// In this seed a stalled node resumes, and reads a message just before its election timeout fires.
 #[test]
-fn a_time_out_that_ran_out_during_a_stall_is_not_blamed_on_a_message() {
-    let events = trace("stalled", "swarm --seed 4");
-    let late = |e: &&Value| e["name"] == "thread_late";
-    let stalled: Vec<_> = events.iter().filter(late).map(|e| (&e["pid"], &e["ts"])).collect();
-    let then =
-        |e: &&Value| e["name"] == "election_timeout" && stalled.contains(&(&e["pid"], &e["ts"]));
-    let causes: Vec<&Value> = events.iter().filter(then).map(|e| &e["args"]["cause"]).collect();
-    assert!(!causes.is_empty() && causes.iter().all(|cause| *cause == "timer"), "{causes:?}");
+fn a_timeout_during_a_stall_is_not_blamed_on_a_message_in_some_seed() {
+    let mut causes = Vec::new();
+    seeds::find("timeout_during_stall", 0..300, |seed| {
+        let events = trace("stalled", &format!("swarm --seed {seed}"));
+        let named = |prefix| with_prefix(&events, prefix);
+        let precedes = |prefix, timeout: &Value, max_us: f64| {
+            let us = |event: &Value| event["ts"].as_f64().unwrap();
+            let mut on_host = named(prefix).filter(|e| e["pid"] == timeout["pid"]);
+            on_host.any(|e| (0.0..=max_us).contains(&(us(timeout) - us(e))))
+        };
+        let late: Vec<&Value> =
+            named("election_timeout").filter(|e| precedes("thread_late", e, 0.0)).collect();
+        causes = late.iter().map(|e| e["args"]["cause"].clone()).collect();
+        late.iter().any(|e| precedes("read ", e, 1000.0))
+    });
+    assert!(causes.iter().all(|cause| *cause == "timer"), "{causes:?}");
 }
 
 #[test]

@@ -6,7 +6,7 @@
 
 use serde_json::Value;
 
-use crate::program::{self, json, scratch};
+use crate::program::{json, scratch};
 
 fn sweep(scenario: &str, seeds: &str) -> Vec<Value> {
     let out = scratch(&format!("regressions-{scenario}"));
@@ -73,26 +73,5 @@ fn an_operation_whose_copy_is_under_way_has_not_failed() {
             "no copies in seed {}",
             run["seed"]
         );
-    }
-}
-
-/// Plans in faults/plans: what was found and mended passes, and what a plant did is caught. One that has
-/// missed after a change of the code is of no use any more: a seed of its plant is to be shrunk again.
-#[test]
-fn kept_plans_do_what_they_were_kept_for() {
-    let folder = program::root().join("faults/plans");
-    let mut scenarios = std::collections::BTreeSet::new();
-    for entry in std::fs::read_dir(folder).expect("kept plans").flatten() {
-        let name = entry.file_name().into_string().expect("a plain name");
-        scenarios.extend(name.split('-').next().map(str::to_string));
-    }
-    assert!(!scenarios.is_empty());
-    for scenario in scenarios {
-        let out = scratch(&format!("regressions-kept-{scenario}"));
-        let line = format!("sweep {scenario} --seeds 0..1 --out {}", out.display());
-        let summary = json(&line).pop().expect("a summary");
-        for kept in summary["summary"]["kept"].as_array().expect("kept plans") {
-            assert!(kept["status"] == "caught" || kept["status"] == "passes", "{kept}");
-        }
     }
 }

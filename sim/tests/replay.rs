@@ -11,6 +11,7 @@ use std::fs;
 use serde_json::Value;
 
 use crate::program::{golden, json, root, run, scratch, wavetank};
+use crate::seeds;
 
 const SHOWN: &str = "snapshot_starves_heartbeat";
 
@@ -47,19 +48,32 @@ fn a_seed_is_the_same_run_whatever_ran_before_it() {
     }
 }
 
+/// The `n`th recorded seed in which one power loss hits several hosts.
+fn multi_host_power_loss(n: u64) -> u64 {
+    let plan = scratch("replay-power-loss").join("plan.toml");
+    let candidates = n * 1000..(n + 1) * 1000;
+    seeds::find(&format!("multi_host_power_loss_{n}"), candidates, |seed| {
+        run(&format!("swarm --seed {seed} --keep-plan {}", plan.display()));
+        let text = fs::read_to_string(&plan).expect("a plan");
+        let mut losses = text.split("kind = \"power_loss\"\nhosts = [").skip(1);
+        losses.any(|rest| rest.lines().next().is_some_and(|hosts| hosts.contains(',')))
+    })
+}
+
 #[test]
-fn a_kept_plan_is_the_same_storm() {
+fn a_kept_plan_is_the_same_storm_in_some_seeds() {
     let dir = scratch("replay-plan");
     let mut hits = 0;
-    // In 12, 83 and 140 one power loss hits several hosts at once.
-    for seed in (0..8).chain([12, 83, 140]) {
+    let several_hosts = [1, 2, 3].map(multi_host_power_loss);
+    for seed in (0..8).chain(several_hosts) {
         let kept = dir.join("kept.toml");
         let again = dir.join("again.toml");
         let plan = kept.display();
         let keep = again.display();
         let drawn = run(&format!("swarm --seed {seed} --keep-plan {plan}"));
         // A plan knows its seed.
-        let typed = if seed == 83 { String::new() } else { format!("--seed {seed} ") };
+        let typed =
+            if seed == several_hosts[1] { String::new() } else { format!("--seed {seed} ") };
         let replayed = run(&format!("swarm {typed}--plan {plan} --keep-plan {keep}"));
         let read = |path| fs::read_to_string(path).expect("a plan");
         let kept = read(kept);
@@ -90,7 +104,7 @@ fn shortened(scenario: &str) -> &str {
 }
 
 #[test]
-fn every_build_and_machine_runs_the_same() {
+fn every_build_and_machine_has_the_golden_digests() {
     let folder = fs::read_dir(root().join("sim/scenarios")).unwrap();
     let mut names: Vec<String> = folder
         .map(|entry| entry.unwrap().path())
@@ -98,8 +112,7 @@ fn every_build_and_machine_runs_the_same() {
         .map(|path| path.file_stem().unwrap().to_str().unwrap().to_string())
         .collect();
     names.sort();
-    let mut text =
-        String::from("# scenario, seed, digest; written by UPDATE=1 cargo test --release\n");
+    let mut text = String::from("# scenario, seed, digest; written by sim/regenerate\n");
     for name in names {
         let set = shortened(&name);
         let digest = &run(&format!("{name} --seed 7{set}"))["digest"];

@@ -1,6 +1,5 @@
 //! Shrinking and kept plans, from outside: a seed that fails becomes a smaller plan that fails in the same
 //! way, the same at every try; a kept plan is replayed by the sweeps of its scenario.
-//! Seeds that fail are sought first, for a seed means something else after the next change of the code.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use crate::program::{command, json, json_lines, root, run, scratch, wavetank};
+use crate::seeds;
 
 /// A plant that needs faults, an operation or two, and few seeds.
 const PLANT: &str = "hardstate_without_sync";
@@ -27,8 +27,16 @@ fn shrunk(line: &str) -> Value {
 }
 
 #[test]
+fn there_is_a_failure_to_shrink_in_some_seed() {
+    seeds::find("unsynced_hardstate", 0..1000, |seed| {
+        let outcome = run(&format!("swarm --seed {seed} --plant {PLANT}"));
+        outcome["violations"][0]["check"] == "one_vote_per_term"
+    });
+}
+
+#[test]
 fn a_smaller_plan_fails_in_the_same_way() {
-    let seed = failing("shrink-find", &format!("swarm --seeds 0..80 --plant {PLANT}"));
+    let seed = seeds::get("unsynced_hardstate");
     let line = format!("swarm --seed {seed} --plant {PLANT} --runs 300");
     let one = shrunk(&format!("{line} --jobs 1"));
     let original = &one["original"];
@@ -72,7 +80,7 @@ fn what_a_scenario_shows_is_shown_by_the_smaller_plan_too() {
 
 #[test]
 fn what_comes_out_depends_on_no_clock() {
-    let seed = failing("shrink-jobs", &format!("swarm --seeds 0..80 --plant {PLANT}"));
+    let seed = seeds::get("unsynced_hardstate");
     let line = format!("swarm --seed {seed} --plant {PLANT} --runs 40");
     let [one, same] = [(), ()].map(|()| shrunk(&line));
     assert_eq!(one["smallest"], same["smallest"]);
@@ -112,7 +120,7 @@ fn in_folder(dir: &Path, line: &str) -> (i32, Value, String) {
 #[test]
 fn a_kept_plan_with_a_plant_has_to_fail() {
     let dir = project("shrink-kept");
-    let seed = failing("shrink-kept-find", &format!("swarm --seeds 0..80 --plant {PLANT}"));
+    let seed = seeds::get("unsynced_hardstate");
     let line = format!("shrink swarm --seed {seed} --plant {PLANT} --runs 10 --keep");
     let (code, object, says) = in_folder(&dir, &line);
     assert_eq!(code, 0, "{says}");

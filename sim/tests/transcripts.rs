@@ -1,6 +1,6 @@
 //! What people read: the failing page of a planted defect as golden text, what the manual shows of runs, the
 //! shape of the tour, and every command that the manual, the help, the tour or a story prints, extracted and
-//! run. `UPDATE=1 cargo test --release` rewrites the golden file; pages are edited by hand.
+//! run. `sim/regenerate` rewrites the golden file, the transcripts and the quoted seeds.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use crate::program::{self, command, json, root, scratch};
-use crate::{pages, tidy};
+use crate::{pages, recorded, seeds, tidy};
 
 fn wavetank(arguments: &[&str]) -> Output {
     program::wavetank(arguments)
@@ -23,9 +23,28 @@ const PROGRAM: &str = "cargo wavetank ";
 /// The command that takes no arguments.
 const TOUR: &str = "cargo run --release";
 
+/// The failing seed of the manual, which other tests use too. They need a forgotten vote as the only
+/// violation, an undisturbed first term, and neighbours that pass.
 #[test]
-fn the_failing_page_of_a_plant() {
-    let output = wavetank(&["run", "swarm", "--seed", "61", "--plant", "vote_before_fsync"]);
+fn a_vote_is_forgotten_in_some_seed() {
+    let run = |seed: u64| program::run(&format!("swarm --seed {seed} --plant vote_before_fsync"));
+    let seed = seeds::find("forgotten_vote", 1..3000, |seed| {
+        let outcome = run(seed);
+        let violations = outcome["violations"].as_array().expect("a list");
+        let [violation] = &violations[..] else { return false };
+        violation["check"] == "one_vote_per_term"
+            && violation.to_string().contains("after its power loss")
+            && recorded::has_calm_start_and_lost_messages(seed)
+            && [seed - 1, seed + 1].iter().all(|other| run(*other)["verdict"] == "pass")
+    });
+    seeds::check_quotes("swarm --seed {} --plant vote_before_fsync", seed);
+    seeds::check_quotes("diff swarm@{} swarm@{} --plant vote_before_fsync", seed);
+}
+
+#[test]
+fn the_failing_page_of_a_plant_is_golden() {
+    let seed = seeds::get("forgotten_vote").to_string();
+    let output = wavetank(&["run", "swarm", "--seed", &seed, "--plant", "vote_before_fsync"]);
     assert_eq!(output.status.code(), Some(1));
     let mask = |line: &str| match line.split_once("; digest ") {
         Some((before, _)) => format!("{before}; digest ............\n"),
@@ -37,12 +56,12 @@ fn the_failing_page_of_a_plant() {
 }
 
 #[test]
-fn pages_show_what_the_program_prints() {
-    let tour = pages::transcripts(root(), TOUR).into_iter().filter(|(rest, _)| rest.is_empty());
+fn transcripts_in_the_manual_are_golden() {
+    let tour = pages::transcripts(root(), TOUR).into_iter().filter(|t| t.arguments.is_empty());
     let all: Vec<_> = pages::transcripts(root(), PROGRAM).into_iter().chain(tour).collect();
     assert!(all.len() >= 2);
-    for (command, shown) in all {
-        let words: Vec<&str> = command.split_whitespace().collect();
+    for transcript in all {
+        let words: Vec<&str> = transcript.arguments.split_whitespace().collect();
         let printed = match words[..] {
             // What it takes half a minute to say stands here, and `update-results --check` says it again.
             ["study", name] => {
@@ -52,7 +71,7 @@ fn pages_show_what_the_program_prints() {
             _ if !is_installed(&words) => continue,
             _ => stdout(&wavetank(&words)),
         };
-        pages::compare(&command, &shown, &printed);
+        transcript.check(&printed);
     }
 }
 

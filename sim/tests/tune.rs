@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use crate::program::{command, golden, json_lines, refused, run, scratch, wavetank};
+use crate::seeds;
 
 /// Exit code and answer of a small question.
 fn tuned(name: &str, more: &[&str]) -> (Option<i32>, Value) {
@@ -42,15 +43,19 @@ fn a_stall_that_is_to_be_survived_moves_the_answer_and_its_seed_shows_why() {
 
 /// All stand still for longer than any of today's time-outs, and in some seeds the leader wins again.
 #[test]
-fn an_election_counts_whoever_wins_it() {
+fn an_election_counts_even_if_the_leader_wins_it_in_some_seed() {
     let now = "--now=heartbeat=40ms,election=200ms";
-    let (_, said) = tuned("tune-again", &[now, "--survive=pause 1s on=each", "--seeds=14..20"]);
-    let lost = &said["today"]["lost"]["pause_1"];
-    let again = &said["today"]["again"];
-    assert_eq!(*lost, serde_json::json!([14, 15, 16, 17, 18, 19]));
-    let line = again.as_str().unwrap().split_once(" run ").unwrap().1;
-    let kept = |seed| run(&line.replace("--seed 14", &format!("--seed {seed}")));
-    assert!((14..20).map(kept).any(|run| run["measures"]["leader_changes"].as_f64() == Some(0.0)));
+    seeds::find("leader_wins_again", (0..120).step_by(6), |first| {
+        let mut range = first..first + 6;
+        let seeds = format!("--seeds={range:?}");
+        let (_, said) = tuned("tune-again", &[now, "--survive=pause 1s on=each", &seeds]);
+        assert_eq!(said["today"]["lost"]["pause_1"], Value::from_iter(range.clone()));
+        let line = said["today"]["again"].as_str().unwrap().split_once(" run ").unwrap().1;
+        range.any(|seed| {
+            let again = run(&line.replace(&format!("--seed {first}"), &format!("--seed {seed}")));
+            again["measures"]["leader_changes"].as_f64() == Some(0.0)
+        })
+    });
 }
 
 #[test]

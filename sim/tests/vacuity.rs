@@ -189,7 +189,9 @@ fn a_seed_list_that_names_no_scenario_is_refused() {
 
 #[test]
 fn a_search_that_runs_out_of_time_says_so() {
-    let line = "cause swarm --seed 61 --plant vote_before_fsync --branches 1 --rungs 2";
+    let seed = crate::seeds::get("forgotten_vote");
+    let line =
+        &format!("cause swarm --seed {seed} --plant vote_before_fsync --branches 1 --rungs 2");
     assert_eq!(json(line)[0]["complete"], true);
     let hurried = format!("{line} --budget 1ns");
     assert_eq!(json(&hurried)[0]["complete"], false);

@@ -10,8 +10,14 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
+#[path = "../../../tests/excerpt.rs"]
+mod excerpt;
 #[path = "../../../tests/pages.rs"]
 mod pages;
+#[path = "../../../tests/seeds.rs"]
+mod seeds;
+#[path = "../../../tests/update.rs"]
+mod update;
 
 /// How the manual and the program itself say it is started.
 const PROGRAM: &str = "cargo run --release -p primary-backup -- ";
@@ -51,15 +57,28 @@ fn json(line: &str) -> Value {
 }
 
 #[test]
-fn a_seed_splits_the_pair_and_the_setting_keeps_it_whole() {
-    let ill = json("run pair_swarm --seed 1");
-    assert_eq!((&ill["verdict"], &ill["class"]), (&"fail".into(), &"safety".into()));
+fn the_pair_splits_in_some_seed_and_the_setting_keeps_it_whole() {
+    let run = |seed: u64, set: &str| json(&format!("run pair_swarm --seed {seed} {set}"));
+    let acks = |run: &Value| run["measures"]["acks"].as_f64().unwrap();
+    let fired = |run: &Value| -> Vec<Value> {
+        let faults = run["faults"].as_array().unwrap().iter().filter(|fault| fault["fired"] != 0);
+        faults.map(|fault| serde_json::json!([fault["kind"], fault["fired"]])).collect()
+    };
+    // The manual describes a single partition, which the cured pair meets too and works through.
+    let seed = seeds::find("split_brain", 0..1000, |seed| {
+        let ill = run(seed, "");
+        if ill["verdict"] != "fail" || fired(&ill) != [serde_json::json!(["network_partition", 1])]
+        {
+            return false;
+        }
+        let whole = run(seed, "--set alone=no");
+        assert_eq!(whole["verdict"], "pass", "{whole}");
+        acks(&whole) > 300.0 && fired(&whole) == fired(&ill)
+    });
+    let ill = run(seed, "");
+    assert_eq!(ill["class"], "safety", "{ill}");
     assert_eq!(ill["violations"][0]["check"], "one_primary", "{ill}");
-    let whole = json("run pair_swarm --seed 1 --set alone=no");
-    assert_eq!(whole["verdict"], "pass", "{whole}");
-    assert!(whole["measures"]["acks"].as_f64().unwrap() > 300.0, "it still does its work: {whole}");
-    let fired = |run: &Value| run["faults"].clone();
-    assert_eq!(fired(&ill)[0]["fired"], fired(&whole)[0]["fired"], "under the same faults");
+    seeds::check_quotes("run pair_swarm --seed {}", seed);
 }
 
 #[test]
@@ -95,9 +114,8 @@ fn the_storm_and_its_cure_are_the_tour_and_its_commands_run() {
 
 #[test]
 fn a_seed_is_one_run() {
-    for line in
-        ["pair_swarm --seeds 0..3", "pair_swarm --seed 1 --set alone=no", "partition_splits_pair"]
-    {
+    let cured = format!("pair_swarm --seed {} --set alone=no", seeds::get("split_brain"));
+    for line in ["pair_swarm --seeds 0..3", &cured, "partition_splits_pair"] {
         let output = pair(&root(), &format!("verify {line}"));
         assert_eq!(output.status.code(), Some(0), "{line}: {output:?}");
     }
@@ -136,11 +154,11 @@ fn the_registry_takes_less_than_sixty_lines() {
 }
 
 #[test]
-fn the_manual_shows_what_it_prints() {
+fn transcripts_in_the_manual_are_golden() {
     let transcripts = pages::transcripts(&root(), PROGRAM);
     assert_eq!(transcripts.len(), 2, "transcripts of this program");
-    for (line, shown) in transcripts {
-        pages::compare(&line, &shown, &stdout(&pair(&root(), &line)));
+    for transcript in transcripts {
+        transcript.check(&stdout(&pair(&root(), &transcript.arguments)));
     }
 }
 

@@ -1,0 +1,73 @@
+//! The plans in `faults/plans`: a plan of a fixed bug passes, and a plan with an injected bug fails.
+//!
+//! Update mode renews the envelopes of the plans that still fail. It replaces a plan that misses its injected
+//! bug with a shrunk seed that trips the same check. Plans of fixed bugs are never changed.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use kernel::doc::{Doc, Reader};
+use serde_json::Value;
+
+use crate::program::{json, root, run, scratch};
+use crate::update;
+
+/// How many seeds are searched for a replacement.
+const MAX_SEEDS: u64 = 2000;
+/// With these options the shrunk plan does not depend on the machine's speed.
+const SHRINK: &str = "--runs 200 --jobs 2 --budget 1h";
+
+/// The scenarios that have kept plans.
+fn scenarios() -> BTreeSet<String> {
+    let entries = fs::read_dir(root().join("faults/plans")).expect("kept plans").flatten();
+    let names = entries.map(|entry| entry.file_name().into_string().expect("a plain name"));
+    names.filter_map(|name| Some(name.split_once('-')?.0.to_string())).collect()
+}
+
+/// What a sweep reports about the scenario's kept plans.
+fn replay(scenario: &str, options: &str) -> Vec<Value> {
+    let out = scratch(&format!("kept-plans-{scenario}"));
+    let line = format!("sweep {scenario} --seeds 0..1 --out {} {options}", out.display());
+    let summary = json(&line).pop().expect("a summary");
+    summary["summary"]["kept"].as_array().expect("kept plans").clone()
+}
+
+/// Replaces the plan in `file` with a new one for the same injected bugs, settings and check.
+fn replace(scenario: &str, file: &str, check: &Value) {
+    let path = root().join(file);
+    let old = fs::read_to_string(&path).expect("a kept plan");
+    let doc = Doc::parse(file, &old, "").expect("a sweep has read it");
+    let mut reader = Reader::new(&doc);
+    let mut options = String::new();
+    for (key, flag) in [("plants", "--plant"), ("mute", "--mute"), ("sets", "--set")] {
+        options.extend(reader.many("expect", key).iter().map(|value| format!(" {flag} {value}")));
+    }
+    let mut seeds = (0..MAX_SEEDS).map(|seed| format!("{scenario} --seed {seed}{options}"));
+    let failing = seeds.find(|seed| run(seed)["violations"][0]["check"] == *check);
+    let failing = failing
+        .unwrap_or_else(|| panic!("{file}: none of {MAX_SEEDS} seeds trips {check} with{options}"));
+    let shrunk = json(&format!("shrink {failing} {SHRINK} --keep")).remove(0);
+    assert_eq!(shrunk["check"], *check, "{shrunk}");
+    // The new plan has overwritten the old one if both have the same seed.
+    if shrunk["plan"] != file {
+        fs::remove_file(path).expect("the work tree is writable");
+    }
+}
+
+#[test]
+fn each_plan_does_what_it_was_kept_for() {
+    let scenarios = scenarios();
+    assert!(!scenarios.is_empty());
+    for scenario in &scenarios {
+        if update::enabled() {
+            for kept in replay(scenario, "--keep").iter().filter(|kept| kept["status"] == "missed")
+            {
+                replace(scenario, kept["plan"].as_str().expect("a path"), &kept["check"]);
+            }
+        }
+        for kept in replay(scenario, "") {
+            let advice = if kept["status"] == "missed" { update::HINT } else { "" };
+            assert!(kept["status"] == "caught" || kept["status"] == "passes", "{kept}\n{advice}");
+        }
+    }
+}
