@@ -27,5 +27,5 @@ pub fn update_results(session: &Session, args: &Args) -> Result<i32, Error> {
     let Some(Totals { pages, differing, failing }) = totals else { return Ok(exit::INTERRUPTED) };
     let what = if args.check { "differ" } else { "were written" };
     err(&format!("{pages} pages besides those of studies; {differing} in all {what}\n"));
-    Ok(if args.check && differing + failing > 0 { exit::SAFETY } else { exit::OK })
+    Ok(if failing > 0 || (args.check && differing > 0) { exit::SAFETY } else { exit::OK })
 }

@@ -88,6 +88,17 @@ pub enum Measured {
 }
 
 impl Runs {
+    /// The runs of `seeds` alone, or `None` if one of them is missing.
+    pub fn subset(&self, seeds: Range<u64>) -> Option<Runs> {
+        let mut subset = Runs::default();
+        for seed in seeds {
+            let result = self.lines.get(&seed)?;
+            subset.tally.add(result);
+            subset.lines.insert(seed, result.clone());
+        }
+        Some(subset)
+    }
+
     /// A measure over the seeds of a range.
     pub fn measure(&self, name: &str, seeds: &Range<u64>) -> Measured {
         let lines: Vec<&SeedResult> =

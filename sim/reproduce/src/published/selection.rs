@@ -10,7 +10,7 @@ use kernel::claims::{Row, Simulated};
 use kernel::error::{Error, join, worst};
 use kernel::scenario::Scenario;
 use kernel::session::{Session, known};
-use kernel::sweep::batch::Order;
+use kernel::sweep::batch::{Order, Runs};
 use report::interrupt::Interrupt;
 
 use super::score::{RunsByScenario, ScoredRow, Scores};
@@ -36,6 +36,8 @@ pub(crate) struct Selection<'a> {
     pub sets: BTreeMap<String, Vec<(String, String)>>,
     /// The selected rows, in the order of their reports.
     pub rows: Vec<(Arc<Scenario>, Row)>,
+    /// Runs without overridden settings that the caller already has. They are not repeated.
+    pub finished: RunsByScenario,
 }
 
 impl Selection<'_> {
@@ -101,7 +103,7 @@ impl Selection<'_> {
             let place = places.get(&row.report).and_then(|p| p.iter().position(|r| *r == row.row));
             (row.document.clone(), place.unwrap_or(usize::MAX))
         });
-        Ok(Selection { session, all, paths, sets, rows })
+        Ok(Selection { session, all, paths, sets, rows, finished: RunsByScenario::new() })
     }
 
     /// The scenarios that the rows need, by name.
@@ -140,6 +142,7 @@ impl Selection<'_> {
     ) -> Result<Option<Scores>, Error> {
         let scenarios = self.scenarios();
         let mut orders = Vec::new();
+        let mut reused = Vec::new();
         for (name, scenario) in &scenarios {
             let naming = self.rows.iter().filter(|(s, row)| {
                 let Simulated::Order(of, _) = &row.simulated else { return s.name == *name };
@@ -148,21 +151,30 @@ impl Selection<'_> {
             let ends = naming.map(|(s, _)| seeds(s).end);
             let range = seeds(scenario).start..ends.max().unwrap_or_default();
             let sets = self.sets.get(name).cloned().unwrap_or_default();
-            orders.push(Order::new(self.session, self.locator(name), sets, range)?);
+            let order = Order::new(self.session, self.locator(name), sets, range)?;
+            match self.reuse(name, &order) {
+                Some(runs) => reused.push((order, runs)),
+                None => orders.push(order),
+            }
         }
         let name = if self.paths.is_empty() { "reproduce" } else { "reproduce a file" };
         let Some(all) = run_batch(self.session, name, &orders, jobs, interrupt)? else {
             return Ok(None);
         };
-        let exit_code =
-            worst(orders.iter().zip(&all).map(|(o, runs)| runs.tally.exit_code(&o.scenario)));
-        let names = orders.iter().map(|o| o.scenario.name.clone());
-        let batch: RunsByScenario = names.zip(all.into_iter().map(Arc::new)).collect();
+        let all: Vec<(Order, Runs)> = orders.into_iter().zip(all).chain(reused).collect();
+        let exit_code = worst(all.iter().map(|(o, runs)| runs.tally.exit_code(&o.scenario)));
+        let batch: RunsByScenario =
+            all.into_iter().map(|(o, runs)| (o.scenario.name.clone(), Arc::new(runs))).collect();
         let mut rows = Vec::new();
         for (scenario, row) in &self.rows {
             rows.push(ScoredRow::new(scenario, row, &batch, &seeds(scenario))?);
         }
         Ok(Some(Scores { batch, rows, exit_code }))
+    }
+
+    /// The runs of `order`, if all of them are among the finished runs of the scenario `name`.
+    fn reuse(&self, name: &str, order: &Order) -> Option<Runs> {
+        self.finished.get(name).filter(|_| order.sets.is_empty())?.subset(order.seeds.clone())
     }
 
     /// The pairs of siblings that include a scenario of the selected rows.

@@ -3,7 +3,8 @@
 //! The layout is a file in `sim/reports/`, in whose cells `{ROW}` stands for the claim of that name. It has the
 //! report's labels and figures, but not its prose. The tables are run at full scale with all seeds, which is too
 //! slow for a check. So the page ends with the same rows under the first two seeds of the scaled-down scenarios,
-//! and a check compares only that section.
+//! and a check compares only that section. An update renews the tables only if it names the report, or if the
+//! layout or the claims have changed.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -19,7 +20,7 @@ use report::glossary::heads;
 use report::interrupt::Interrupt;
 
 use super::markdown::markdown_table;
-use crate::published::score::{ScoredRow, Scores};
+use crate::published::score::{RunsByScenario, ScoredRow, Scores};
 use crate::published::selection::{Scale, Selection};
 use crate::published::summary::{explanations, fill, run_rows, sibling_rows, totals};
 
@@ -28,15 +29,26 @@ const CHECKED: u64 = 2;
 /// The heading of the section that a check compares.
 const SECTION: &str = "## Under the first seeds alone";
 
-/// Generates the page of the report `name`. If `committed` is given, only its last section is generated again.
-/// Returns `None` if interrupted.
+/// What to do with the tables above that section, which take minutes.
+#[derive(Clone, Copy)]
+pub(super) enum Tables {
+    Keep,
+    KeepUnlessClaimsChanged,
+    Generate,
+}
+
+/// Generates the page of the report `name`, whose current text is `committed`. Seeds in `finished` are not run
+/// again. Returns `None` if interrupted.
 pub(super) fn report_page(
     session: &Session,
     name: &str,
-    committed: Option<&str>,
+    committed: &str,
+    tables: Tables,
+    finished: &RunsByScenario,
     interrupt: &Interrupt,
 ) -> Result<Option<String>, Error> {
-    let model = Selection::new(session, Some(name), Scale::Model)?;
+    let mut model = Selection::new(session, Some(name), Scale::Model)?;
+    model.finished = finished.clone();
     let (file, text) = session.library.document(name)?;
     let rows: Vec<&Row> = model.rows.iter().map(|(_, row)| row).collect();
     let layout =
@@ -44,7 +56,15 @@ pub(super) fn report_page(
     let few = |s: &Scenario| 0..s.claims.seeds.min(CHECKED);
     let Some(checked) = model.run(&few, jobs(None), interrupt)? else { return Ok(None) };
     let section = checked_section(&text, &checked);
-    if let Some(committed) = committed {
+    let keep = match tables {
+        Tables::Keep => true,
+        // The section's first paragraph has the hash of the layout and the claims.
+        Tables::KeepUnlessClaimsChanged => {
+            section.split("\n\n").nth(1).is_some_and(|paragraph| committed.contains(paragraph))
+        }
+        Tables::Generate => false,
+    };
+    if keep {
         let above = committed.split_once(SECTION).map_or(committed, |(above, _)| above);
         return Ok(Some(format!("{above}{section}")));
     }

@@ -9,7 +9,7 @@ use kernel::outcome::Examined;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
-use kernel::sweep::batch::Order;
+use kernel::sweep::batch::{Order, Runs};
 use report::interrupt::Interrupt;
 use report::run::page::{Digest, Figures, Page};
 use report::sweep::Summary;
@@ -26,6 +26,8 @@ pub(super) struct ScenarioPage {
     pub text: String,
     /// The exit code of a sweep of the summary's seeds.
     pub exit_code: i32,
+    /// The results of those seeds, without their tally.
+    pub runs: Runs,
 }
 
 /// Runs the scenario and renders its page. Returns `None` if interrupted.
@@ -61,6 +63,7 @@ pub(super) fn scenario_page(
     let runs =
         run_batch(session, &scenario.name, std::slice::from_ref(&order), workers, interrupt)?;
     let Some(runs) = runs.and_then(|mut runs| runs.pop()) else { return Ok(None) };
+    let lines = runs.lines.clone();
     let result = order.summary(session, runs)?;
     let exit_code = result.exit_code();
     let summary = Summary(&result);
@@ -72,7 +75,7 @@ pub(super) fn scenario_page(
         scenario.name,
         summary.body(Paint::Off)
     );
-    Ok(Some(ScenarioPage { text, exit_code }))
+    Ok(Some(ScenarioPage { text, exit_code, runs: Runs { lines, ..Runs::default() } }))
 }
 
 /// The seeds of the summary.

@@ -15,9 +15,10 @@ use report::progress::Progress;
 
 use super::directory::{Change, ResultsDir, orphans};
 use super::index::index;
-use super::report_page::report_page;
+use super::report_page::{Tables, report_page};
 use super::scenario_page::{ScenarioPage, scenario_page};
 use super::study_page::update_studies;
+use crate::published::score::RunsByScenario;
 
 const INDEX: &str = "README.md";
 
@@ -67,15 +68,24 @@ pub fn update(
         .iter()
         .filter(|s| is_selected(&s.name))
         .partition(|s| s.shows.is_some() || !s.columns.is_empty());
-    let Some(failing) = update_scenarios(session, &with_page, &mut dir, interrupt)? else {
+    let mut finished = RunsByScenario::new();
+    let Some(failing) = update_scenarios(session, &with_page, &mut dir, &mut finished, interrupt)?
+    else {
         return Ok(None);
     };
     let mut pages: BTreeSet<String> = with_page.iter().map(|s| file_name(s)).collect();
     for name in reports.iter().filter(|name| is_selected(name)) {
         let file = format!("{name}.md");
-        let committed =
-            config.check.then(|| fs::read_to_string(dir.path.join(&file)).unwrap_or_default());
-        let Some(text) = report_page(session, name, committed.as_deref(), interrupt)? else {
+        let committed = fs::read_to_string(dir.path.join(&file)).unwrap_or_default();
+        let tables = if config.check {
+            Tables::Keep
+        } else if asked.is_empty() {
+            Tables::KeepUnlessClaimsChanged
+        } else {
+            Tables::Generate
+        };
+        let Some(text) = report_page(session, name, &committed, tables, &finished, interrupt)?
+        else {
             return Ok(None);
         };
         dir.put(&file, &text)?;
@@ -105,11 +115,13 @@ fn file_name(scenario: &Scenario) -> String {
     format!("{}.txt", scenario.name)
 }
 
-/// Generates the pages of scenarios in parallel. Returns how many scenarios failed, or `None` if interrupted.
+/// Generates the pages of scenarios in parallel, and adds their runs to `all_runs`. Returns how many scenarios
+/// failed, or `None` if interrupted.
 fn update_scenarios(
     session: &Session,
     scenarios: &[&Arc<Scenario>],
     dir: &mut ResultsDir<'_>,
+    all_runs: &mut RunsByScenario,
     interrupt: &Interrupt,
 ) -> Result<Option<usize>, Error> {
     let mut first_error = None;
@@ -117,7 +129,8 @@ fn update_scenarios(
     let mut failing = 0;
     let mut progress = Progress::of("update-results", scenarios.len() as u64, "pages");
     progress.tick(0, 0);
-    let mut put = |scenario: &Scenario, ScenarioPage { text, exit_code }: ScenarioPage| {
+    let mut put = |scenario: &Scenario, ScenarioPage { text, exit_code, runs }: ScenarioPage| {
+        all_runs.insert(scenario.name.clone(), Arc::new(runs));
         progress.clear();
         if exit_code != exit::OK {
             let name = &scenario.name;
