@@ -80,8 +80,8 @@ fn the_least_memory_does_for_small_seeds_and_ends_large_ones() {
 #[test]
 fn what_a_seed_does_to_its_process_costs_that_seed() {
     let ways: [(&str, &str, &str, &[&str]); 5] = [
-        ("aborts", "died", "worker died (signal 6: abort), twice", &[]),
-        ("overflows_stack", "died", "worker died (signal 6: abort): stack overflow, twice", &[]),
+        ("aborts", "died", "worker died (signal 6: SIGABRT), twice", &[]),
+        ("overflows_stack", "died", "worker died (signal 6: SIGABRT): stack overflow, twice", &[]),
         ("takes_memory", "memory", "more memory than the sweep's --memory", &["--memory=256MiB"]),
         ("hangs", "time", "no result after 1s of wall time, twice", &["--patience=1s"]),
         ("exits", "died", "worker died (exit code 0), twice", &[]),
@@ -122,7 +122,7 @@ fn seed_of(line: &Value) -> u64 {
 fn a_worker_that_dies_once_leaves_no_trace() {
     let run = sweep("runner-once", "0..30", &["--plant", "aborts_once", "--jobs", "1"]);
     assert_eq!(run.code, Some(0), "{}", run.stderr);
-    assert_eq!(run.stderr.matches("(signal 6: abort); tried once more").count(), 1);
+    assert_eq!(run.stderr.matches("(signal 6: SIGABRT); tried once more").count(), 1);
     assert_eq!(&run.seeds, sound());
 }
 

@@ -14,6 +14,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::Signal;
 use seed::outcome::{Class, exit};
 
 use super::child::Ready;
@@ -226,17 +227,8 @@ fn told(status: ExitStatus) -> String {
     let Some(signal) = status.signal() else {
         return status.code().map_or(status.to_string(), |code| format!("exit code {code}"));
     };
-    let name = match signal {
-        4 => "illegal instruction",
-        6 => "abort",
-        7 => "bus error",
-        8 => "arithmetic error",
-        9 => "kill",
-        11 => "segmentation fault",
-        15 => "termination",
-        _ => return format!("signal {signal}"),
-    };
-    format!("signal {signal}: {name}")
+    Signal::try_from(signal)
+        .map_or(format!("signal {signal}"), |name| format!("signal {signal}: {name}"))
 }
 
 #[cfg(test)]
@@ -245,8 +237,8 @@ mod tests {
 
     #[test]
     fn deaths_have_words() {
-        assert_eq!(told(ExitStatus::from_raw(6)), "signal 6: abort");
-        assert_eq!(told(ExitStatus::from_raw(11 | 0x80)), "signal 11: segmentation fault");
+        assert_eq!(told(ExitStatus::from_raw(6)), "signal 6: SIGABRT");
+        assert_eq!(told(ExitStatus::from_raw(11 | 0x80)), "signal 11: SIGSEGV");
         assert_eq!(told(ExitStatus::from_raw(64)), "signal 64");
         assert_eq!(told(ExitStatus::from_raw(3 << 8)), "exit code 3");
     }
