@@ -38,10 +38,10 @@ struct Records {
 /// The smallest latency that so many per mille of the records do not exceed; they are sorted.
 fn quantile(sorted: &[(Time, u64)], per_mille: u64) -> Option<Time> {
     let all: u64 = sorted.iter().map(|(_, count)| count).sum();
-    let rank = (u128::from(all) * u128::from(per_mille)).div_ceil(1000).max(1);
+    let rank = host::statistics::nearest_rank(all, per_mille * 1000);
     let mut seen = 0;
     sorted.iter().find_map(|(took, count)| {
-        seen += u128::from(*count);
+        seen += count;
         (seen >= rank).then_some(*took)
     })
 }

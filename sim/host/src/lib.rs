@@ -34,6 +34,7 @@ mod plants;
 pub mod real;
 mod rng;
 pub mod settings;
+pub mod statistics;
 pub mod text;
 mod thread;
 pub mod unit;

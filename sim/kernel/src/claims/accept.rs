@@ -26,8 +26,7 @@ const MEASURED_TWICE: f64 = 0.1;
 
 /// A quantile of sorted values: the least that so many percent of them do not exceed.
 pub fn quantile<T>(sorted: &[T], percent: usize) -> Option<&T> {
-    let rank = (sorted.len() * percent).div_ceil(100).max(1);
-    sorted.get(rank - 1)
+    host::statistics::quantile(sorted, percent as u64 * 10_000)
 }
 
 /// A measure over many seeds.

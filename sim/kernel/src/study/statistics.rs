@@ -12,6 +12,7 @@
 //! saw: where all seeds measured the same, an interval has no width, however few they are. Fewer than
 //! [`INTERVAL_SEEDS`] have none that is worth showing.
 
+use host::statistics::quantile;
 use seed::draw::mix;
 
 /// An interval of fewer seeds is only the span of what they measured.
@@ -80,7 +81,7 @@ impl Summary {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
         let max = *sorted.last()?;
-        let rank = |ppm: usize| sorted[nearest_rank(sorted.len(), ppm)];
+        let rank = |ppm| *quantile(&sorted, ppm).expect("there are values");
         let means = resampled(values.len(), |draw| mean(values.len(), || values[draw.index()]));
         let ci = bounds(means);
         let mut next = values.iter().copied();
@@ -129,11 +130,6 @@ pub fn removed(pairs: &[(f64, f64)]) -> Option<Estimate> {
     Some(Estimate { value, low, high, seeds: n })
 }
 
-/// The index, among `n` sorted values, of the quantile at `ppm` parts per million.
-fn nearest_rank(n: usize, ppm: usize) -> usize {
-    (n * ppm).div_ceil(1_000_000).max(1) - 1
-}
-
 fn mean(n: usize, mut next: impl FnMut() -> f64) -> f64 {
     let mut sum = 0.0;
     for _ in 0..n {
@@ -145,7 +141,7 @@ fn mean(n: usize, mut next: impl FnMut() -> f64) -> f64 {
 /// What 95 % of these lie between.
 fn bounds(mut resamples: Vec<f64>) -> [f64; 2] {
     resamples.sort_by(f64::total_cmp);
-    [25_000, 975_000].map(|ppm| resamples[nearest_rank(resamples.len(), ppm)])
+    [25_000, 975_000].map(|ppm| *quantile(&resamples, ppm).expect("there are resamples"))
 }
 
 /// Draws with replacement among `n`.

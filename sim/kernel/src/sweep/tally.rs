@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use host::statistics::quantile;
 use host::unit::Ratio;
 use seed::outcome::{Class, Verdict, exit};
 use seed::scenario::Scenario;
@@ -405,7 +406,7 @@ impl Tally {
         let (unit, values) = self.measures.get(name)?;
         let mut sorted = values.clone();
         sorted.sort_by(f64::total_cmp);
-        let p50 = *sorted.get(sorted.len().saturating_sub(1) / 2)?;
+        let p50 = *quantile(&sorted, 500_000)?;
         let nonzero = values.iter().filter(|v| **v >= 1.0).count();
         let seeds_nonzero = (unit == "count").then_some(nonzero);
         Some(Spread { p50, max: *sorted.last()?, unit, seeds: values.len(), seeds_nonzero })
