@@ -53,6 +53,7 @@ mod saved;
 mod seeds;
 mod shrink;
 mod stored;
+mod structure;
 mod study;
 #[allow(dead_code)]
 #[path = "../main.rs"]

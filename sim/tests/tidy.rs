@@ -1,5 +1,5 @@
-//! Project rules that neither the compiler nor clippy checks: which crate may import which, where hardware
-//! constants belong, and that every fault, workload and check is registered.
+//! Project rules that neither the compiler nor clippy checks: where hardware constants belong, and that
+//! every fault, workload and check is registered.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,35 +32,6 @@ fn name(path: &Path) -> String {
 
 fn report(broken: Vec<String>) {
     assert!(broken.is_empty(), "\n{}", broken.join("\n"));
-}
-
-#[test]
-fn layers_import_downwards_only() {
-    let rules: [(&str, &[&str]); 6] = [
-        ("nodes/", &["seed", "kernel", "madsim", "faults", "checks", "workloads", "cli"]),
-        ("sim/host/", &["seed", "kernel", "madsim", "raft_driver", "store", "faults", "checks"]),
-        ("sim/seed/", &["kernel", "raft_driver", "store", "faults", "checks", "workloads", "cli"]),
-        ("sim/kernel/", &["raft_driver", "store", "faults", "checks", "workloads", "cli"]),
-        ("sim/cli/", &["raft_driver", "store", "faults", "checks", "workloads"]),
-        ("faults/", &["raft_driver", "store", "checks", "workloads", "cli"]),
-    ];
-    let mut broken = Vec::new();
-    for path in files("rs") {
-        let name = name(&path);
-        let text = fs::read_to_string(&path).unwrap();
-        for (place, banned) in rules.iter().filter(|(place, _)| name.starts_with(place)) {
-            for word in *banned {
-                let uses = [format!("use {word}::"), format!(" {word}::"), format!("({word}::")];
-                for (i, line) in text.lines().enumerate() {
-                    let code = line.split("//").next().unwrap_or("");
-                    if uses.iter().any(|u| code.contains(u.as_str())) && !code.contains("crate::") {
-                        broken.push(format!("{name}:{}: {place} may not use {word}", i + 1));
-                    }
-                }
-            }
-        }
-    }
-    report(broken);
 }
 
 /// The Rust files under `top` that their parent module does not declare. `crate_root` is a file name in `top`.

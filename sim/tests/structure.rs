@@ -1,0 +1,171 @@
+//! The structure that `sim/docs/architecture.md` describes: which crate may depend on which, that the kernel does
+//! not print, and that modules do not import each other in cycles.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use crate::tidy::files;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+/// Dependencies that only some crates may have, and the directories of those crates.
+const USERS: &[(&[&str], &[&str])] = &[
+    (&["madsim"], &["sim/seed"]),
+    (&["seed"], &["sim/kernel", "sim/checks", "workloads", "faults", "sim/catalog"]),
+    (&["kernel"], &["sim/report", "sim/tune", "sim/reproduce", "sim/cli"]),
+    (&["report"], &["sim/tune", "sim/reproduce", "sim/cli"]),
+    (&["tune", "reproduce"], &["sim/cli"]),
+    (&["clap"], &["sim/cli", "nodes"]),
+    (
+        &["raft-driver", "store", "broker", "grid", "elector"],
+        &["nodes", "sim/checks", "workloads", "sim/catalog"],
+    ),
+    (&["checks", "workloads", "faults"], &["sim/catalog"]),
+    (&["cli", "catalog"], &[]),
+];
+
+#[test]
+fn crates_depend_downwards_only() {
+    let mut manifests = files("toml");
+    manifests.retain(|path| path.ends_with("Cargo.toml"));
+    let mut libraries = 0;
+    for manifest in manifests {
+        let directory = manifest.parent().unwrap().strip_prefix(ROOT).unwrap();
+        // Programs put the libraries together, and may use any.
+        let programs = ["sim/examples", "sim/benches", "sim/tests"];
+        if directory == Path::new("") || programs.iter().any(|place| directory.starts_with(place)) {
+            continue;
+        }
+        libraries += 1;
+        let text = fs::read_to_string(&manifest).unwrap();
+        let mut is_dependency = false;
+        for line in text.lines() {
+            if line.starts_with('[') {
+                is_dependency = line == "[dependencies]" || line.ends_with(".dependencies]");
+            }
+            let name = line.split(['.', ' ']).next().unwrap();
+            for (_, users) in
+                USERS.iter().filter(|(names, _)| is_dependency && names.contains(&name))
+            {
+                let allowed = users.iter().any(|user| directory.starts_with(user));
+                assert!(allowed, "{} may not depend on {name}", directory.display());
+            }
+        }
+    }
+    assert!(libraries >= 15, "only {libraries} manifests were found");
+}
+
+#[test]
+fn the_kernel_does_not_print() {
+    for (module, code) in modules("sim/kernel/src") {
+        // A worker answers its parent on stdout.
+        let printing = ["println!", "print!", "stderr()", "stdout()"];
+        let found = printing.iter().find(|word| code.contains(**word));
+        assert!(found.is_none() || module == ["worker", "child"], "{module:?} uses {found:?}");
+    }
+}
+
+#[test]
+fn modules_import_no_cycles() {
+    let crates = ["seed", "kernel", "report", "tune", "reproduce", "cli"]
+        .map(|name| format!("sim/{name}/src"));
+    for directory in crates.iter().map(String::as_str).chain(["sim/checks", "workloads", "faults"])
+    {
+        let modules = modules(directory);
+        assert!(modules.len() > 5, "{directory} has only {} modules", modules.len());
+        let cycles = cycles(&modules);
+        assert!(cycles.is_empty(), "{directory}: these imports form cycles: {cycles:#?}");
+    }
+}
+
+#[test]
+fn a_cycle_is_found_at_any_depth_and_in_any_spelling() {
+    let find = |sources: &[(&str, &str)]| {
+        let module = |path: &str| path.split("::").map(str::to_string).collect();
+        cycles(&sources.iter().map(|(path, code)| (module(path), code.to_string())).collect())
+    };
+    let a = ("a::x", "use crate::{b::{self, Item}, c};");
+    assert!(find(&[a, ("b", "use crate::c::f;"), ("c", "")]).is_empty());
+    assert_eq!(find(&[a, ("b", ""), ("c", "let x = crate::a::f();")]), ["a -> c", "c -> a"]);
+    let nested = [("a::x", "use super::y::Y;"), ("a::y", "use crate::a::x::X;")];
+    assert_eq!(find(&nested), ["a::x -> a::y", "a::y -> a::x"]);
+}
+
+type Module = Vec<String>;
+
+/// The code of a crate's modules by path, without comments and tests.
+fn modules(directory: &str) -> BTreeMap<Module, String> {
+    let mut modules = BTreeMap::new();
+    for file in files("rs") {
+        let Ok(inside) = file.strip_prefix(Path::new(ROOT).join(directory)) else { continue };
+        let mut module: Module =
+            inside.with_extension("").iter().map(|part| part.display().to_string()).collect();
+        module.retain(|part| part != "mod" && part != "lib");
+        if module.iter().any(|part| part.starts_with("tests") || part.ends_with("_tests")) {
+            continue;
+        }
+        let text = fs::read_to_string(&file).unwrap();
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let lines: Vec<&str> =
+            code.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+        modules.insert(module, lines.join("\n"));
+    }
+    modules
+}
+
+/// Expands the path or `use` tree at the start of `code` into `paths`, and returns the code after it.
+fn expand<'a>(mut code: &'a str, mut path: Module, paths: &mut Vec<Module>) -> &'a str {
+    loop {
+        if let Some(mut rest) = code.strip_prefix('{') {
+            loop {
+                rest = expand(rest.trim_start(), path.clone(), paths);
+                let end = rest.find([',', '}']).expect("the brace is closed");
+                if rest[end..].starts_with('}') {
+                    return &rest[end + 1..];
+                }
+                rest = &rest[end + 1..];
+            }
+        }
+        let end = code.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(code.len());
+        match &code[..end] {
+            "crate" => path.clear(),
+            "super" => drop(path.pop()),
+            name => path.push(name.to_string()),
+        }
+        let Some(rest) = code[end..].strip_prefix("::") else {
+            paths.push(path);
+            return &code[end..];
+        };
+        code = rest;
+    }
+}
+
+/// The imports between sibling modules that are part of a cycle. A module counts with all of its children.
+fn cycles(modules: &BTreeMap<Module, String>) -> Vec<String> {
+    let mut edges = BTreeSet::new();
+    for (module, code) in modules {
+        let mut paths = Vec::new();
+        for (at, _) in code.match_indices("crate::").chain(code.match_indices("super::")) {
+            if !code[..at].ends_with(':') {
+                expand(&code[at..], module.clone(), &mut paths);
+            }
+        }
+        for path in paths {
+            let common = module.iter().zip(&path).take_while(|(a, b)| a == b).count();
+            if let (Some(from), Some(to)) = (module.get(..=common), path.get(..=common)) {
+                edges.insert((from.join("::"), to.join("::")));
+            }
+        }
+    }
+    // An edge is on no cycle if nothing leads to its start, or nothing leaves its end.
+    loop {
+        let before = edges.clone();
+        edges.retain(|(from, to)| {
+            before.iter().any(|e| e.1 == *from) && before.iter().any(|e| e.0 == *to)
+        });
+        if edges.len() == before.len() {
+            return edges.iter().map(|(from, to)| format!("{from} -> {to}")).collect();
+        }
+    }
+}
