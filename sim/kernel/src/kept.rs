@@ -46,9 +46,9 @@ use crate::shrink::Failure as Kind;
 const KEPT: &str = "faults/plans";
 /// What a run depends on besides the scenario: folders of sources.
 #[rustfmt::skip]
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     "nodes", "workloads", "faults", "sim/host", "sim/judge", "sim/seed", "sim/kernel", "sim/checks",
-    "sim/programs",
+    "sim/programs", "sim/catalog",
 ];
 /// Plans of one name at most.
 const SAME_MAX: u32 = 100;
