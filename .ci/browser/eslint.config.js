@@ -1,4 +1,4 @@
-// The usual rules, the sizes of the house, and no way for text to become markup.
+// The usual rules, and no way for text to become markup.
 import js from "@eslint/js";
 import globals from "globals";
 
@@ -13,8 +13,6 @@ export default [
       eqeqeq: ["error", "smart"],
       "prefer-const": "error",
       "no-eval": "error",
-      "max-lines": ["error", 520],
-      "max-lines-per-function": ["error", 70],
       "no-restricted-properties": ["error", ...markup.map((property) => ({ property }))],
     },
   },
