@@ -16,7 +16,7 @@ use host::{Chunks, Class, Event, Mono, TrySendError, Wall};
 use crate::draw::mix;
 use crate::shared::{Lent, Shared};
 use crate::task::spawn;
-use crate::world::{Request, Waits, World};
+use crate::world::{RequestKind, World};
 
 /// A ticket of an ended boot: it never completes.
 const NEVER: Ticket = Ticket::MAX;
@@ -38,47 +38,64 @@ impl SimBackend {
     #[inline(always)]
     fn world(&self) -> Option<Lent<World>> {
         let world = self.shared.world_if_any()?;
-        let host = &world.hosts[self.host];
-        (host.live && host.boot == self.boot).then_some(world)
+        world.env.hosts[self.host].is_in_boot(self.boot).then_some(world)
     }
 
     /// Does something to the world, unless this boot is over.
     fn act<T>(&self, act: impl FnOnce(&mut World) -> T) -> Option<T> {
         self.world().map(|mut world| act(&mut world))
     }
+
+    /// Does something to the world even if this boot is over, unless the run is.
+    #[inline]
+    fn act_in_any_boot<T>(&self, act: impl FnOnce(&mut World) -> T) -> Option<T> {
+        self.shared.world_if_any().map(|mut world| act(&mut world))
+    }
 }
 
+/// Passes a request to the owner of its resource.
 #[inline(always)]
-fn submit(w: &mut World, host: usize, op: Op) -> Ticket {
+fn submit(world: &mut World, host: usize, op: Op) -> Ticket {
+    let World { env, network, storage, cpus, clocks, memory, .. } = world;
     let done = match op {
-        Op::Open { path, mode } => w.open(host, &path, mode),
-        Op::Rename { from, to } => w.rename(host, &from, &to),
-        Op::Remove { path } => w.remove(host, &path),
-        Op::List { prefix } => Ok(Done::Names(w.hosts[host].files.list(&prefix))),
-        Op::Truncate { file, len } => w.truncate(host, file, len),
-        Op::Len { file } => w.file_len(host, file),
-        Op::Space => Ok(Done::Number(w.hosts[host].files.space_left())),
-        Op::Listen { addr } => w.listen(host, &addr),
-        // These may take their time.
-        Op::Sleep { until } => return w.submit_sleep(host, until),
-        Op::Append { file, data, class } => return w.append(host, file, data, class),
-        Op::WriteAt { file, extents, class } => return w.write_at(host, file, &extents, class),
-        Op::ReadAt { file, offset, len } => return w.read_at(host, file, offset, len),
-        Op::Sync { file, class } => return w.sync(host, file, class),
-        Op::SyncDir => return w.sync_dir(host),
-        Op::Accept { listener } => return w.submit_accept(host, listener),
-        Op::Dial { addr, within, style } => return w.submit_dial(host, &addr, within, style),
-        Op::Send { conn, class, frame } => {
-            return w.submit_send(host, conn as usize, class, frame);
+        Op::Open { path, mode } => storage.open(host, &path, mode),
+        Op::Rename { from, to } => storage.rename(env, host, &from, &to),
+        Op::Remove { path } => storage.disk_mut(host).remove(&path).map(|()| Done::Unit),
+        Op::List { prefix } => Ok(Done::Names(storage.disk(host).files().list(&prefix))),
+        Op::Truncate { file, len } => {
+            storage.disk_mut(host).truncate(file, len).map(|()| Done::Unit)
         }
-        Op::Recv { conn } => return w.submit_recv(host, conn as usize),
-        Op::Hold { thread, work } => return w.submit_hold(host, thread, work),
-        Op::Block { thread } => return w.submit_block(host, thread),
-        Op::Stopping => return w.submit_stopping(host),
-        Op::Join { task } => return w.submit_join(host, task),
-        Op::Collect => return w.submit_collect(host),
+        Op::Len { file } => storage.disk(host).file_len(file).map(Done::Number),
+        Op::Space => Ok(Done::Number(storage.disk(host).files().space_left())),
+        Op::Listen { addr } => network.listen(env, host, &addr),
+        // These may take their time.
+        Op::Sleep { until } => return clocks[host].submit_sleep(env, until),
+        Op::Append { file, data, class } => {
+            return storage.submit_append(env, host, file, data, class);
+        }
+        Op::WriteAt { file, extents, class } => {
+            return storage.submit_write(env, host, file, &extents, class);
+        }
+        Op::ReadAt { file, offset, len } => {
+            return storage.submit_read(env, host, file, (offset, len), false);
+        }
+        Op::Sync { file, class } => return storage.submit_fsync(env, host, file, class),
+        Op::SyncDir => return storage.submit_dir_fsync(env, host),
+        Op::Accept { listener } => return network.submit_accept(env, host, listener),
+        Op::Dial { addr, within, style } => {
+            return network.submit_dial(env, host, &addr, within, style);
+        }
+        Op::Send { conn, class, frame } => {
+            return network.submit_send(env, host, conn as usize, class, frame);
+        }
+        Op::Recv { conn } => return network.submit_recv(env, host, conn as usize),
+        Op::Hold { thread, work } => return cpus.submit_hold(env, host, thread, work),
+        Op::Block { thread } => return cpus.submit_block(env, host, thread),
+        Op::Stopping => return env.hosts.submit_stopping(&mut env.scheduler, host),
+        Op::Join { task } => return env.scheduler.submit_join(host, task),
+        Op::Collect => return memory.submit_collect(env, cpus, host),
     };
-    w.ready(host, done)
+    env.scheduler.completed(host, done)
 }
 
 impl Arm for SimBackend {
@@ -88,27 +105,32 @@ impl Arm for SimBackend {
 
     fn submit(&self, op: Op) -> Ticket {
         let Some(mut world) = self.world() else { return NEVER };
-        if world.observed.is_none() {
+        if !world.env.observation.is_on() {
             return submit(&mut world, self.host, op);
         }
-        let request = Request::of(&op);
+        let kind = RequestKind::of(&op);
         let ticket = submit(&mut world, self.host, op);
-        world.show_request(self.host, ticket, request);
+        let env = &mut world.env;
+        let waits = env.scheduler.is_waiting(ticket);
+        env.observation.requested(env.now(), env.actor(self.host), ticket, kind, waits);
         ticket
     }
 
     fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
-        self.act(|world| world.read_direct(self.host, file, offset, len)).unwrap_or(NEVER)
+        let read =
+            |w: &mut World| w.storage.submit_read(&mut w.env, self.host, file, (offset, len), true);
+        self.act(read).unwrap_or(NEVER)
     }
 
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
         match self.world() {
             Some(mut world) if ticket != NEVER => {
-                if world.observed.is_none() {
-                    return world.poll_slot(ticket, cx.waker());
+                if !world.env.observation.is_on() {
+                    return world.poll_request(ticket, cx.waker());
                 }
-                let answer = ready!(world.poll_slot(ticket, cx.waker()));
-                world.show_answer(self.host, ticket, Some(&answer));
+                let answer = ready!(world.poll_request(ticket, cx.waker()));
+                let env = &mut world.env;
+                env.observation.answered(env.now(), env.actor(self.host), ticket, &answer);
                 Poll::Ready(answer)
             }
             _ => Poll::Pending,
@@ -120,31 +142,27 @@ impl Arm for SimBackend {
         if ticket == NEVER {
             return;
         }
-        if world.observed.is_some() {
-            world.show_answer(self.host, ticket, None);
+        let World { env, network, .. } = &mut *world;
+        if env.observation.is_on() {
+            env.observation.abandoned(env.now(), self.host, ticket, |end| network.inbox_len(end));
         }
-        if let Some(Waits::Recv(end)) = world.free_slot(ticket) {
-            world.forget_recv(end, ticket);
-        }
+        world.free_request(ticket);
     }
 
     fn now(&self) -> Mono {
-        let world = self.shared.world_if_any();
-        world.map_or(Mono(0), |mut w| w.read_mono(self.host))
+        self.act_in_any_boot(|w| w.clocks[self.host].read_mono(&mut w.env)).unwrap_or(Mono(0))
     }
 
     fn awake(&self) -> Mono {
-        let world = self.shared.world_if_any();
-        world.map_or(Mono(0), |mut w| w.read_awake(self.host))
+        self.act_in_any_boot(|w| w.clocks[self.host].read_awake(&mut w.env)).unwrap_or(Mono(0))
     }
 
     fn wall(&self) -> Wall {
-        let world = self.shared.world_if_any();
-        world.map_or(Wall(0), |mut w| w.read_wall(self.host))
+        self.act_in_any_boot(|w| w.clocks[self.host].read_wall(&mut w.env)).unwrap_or(Wall(0))
     }
 
     fn thread(&self, name: &'static str) -> ThreadId {
-        self.world().map_or(0, |mut world| world.thread(self.host, name))
+        self.world().map_or(0, |mut world| world.cpus.thread(self.host, name))
     }
 
     fn parks(&self) -> bool {
@@ -159,66 +177,61 @@ impl Arm for SimBackend {
     fn cancel(&self, task: TaskId) {
         let Some(mut world) = self.world() else { return };
         world.cancel_task(task);
-        let dead = std::mem::take(&mut world.graveyard);
+        let dead = world.env.scheduler.take_discarded();
         drop(world);
         drop(dead);
     }
 
     fn try_send(&self, conn: ConnId, class: Class, frame: Chunks) -> Result<(), TrySendError> {
-        let sent = self.act(|world| world.try_send(conn as usize, class, frame));
+        let sent = self.act(|w| w.network.try_send(&mut w.env, conn as usize, class, frame));
         sent.unwrap_or(Err(TrySendError::Closed))
     }
 
     fn close(&self, conn: ConnId, how: Close) {
-        self.act(|world| world.close(conn as usize, how));
+        self.act(|w| w.network.close(&mut w.env, conn as usize, how));
     }
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
-        self.act(|world| world.give_up_after(conn as usize, silence));
+        self.act(|world| world.network.set_user_timeout(conn as usize, silence));
     }
 
     fn close_file(&self, file: FileId) {
-        self.act(|world| world.close_file(self.host, file));
+        self.act(|world| world.storage.close(self.host, file));
     }
 
     fn close_listener(&self, listener: ListenerId) {
-        self.act(|world| world.close_listener(self.host, listener));
+        self.act(|w| w.network.close_listener(&mut w.env, self.host, listener));
     }
 
     fn draw_key(&self, stream: &'static str, key: u64) -> [u8; 32] {
         match self.world() {
             Some(world) => {
-                let owner = world.identity(self.host) << 32 | u64::from(self.boot);
-                world.draws.key(stream, owner, mix(key, 0))
+                let owner = world.env.hosts.identity(self.host) << 32 | u64::from(self.boot);
+                world.env.draws.key(stream, owner, mix(key, 0))
             }
             None => [0; 32],
         }
     }
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {
-        let answer = self.act(|world| world.memory(self.host, op));
+        let answer = self.act(|world| world.request_memory(self.host, op));
         answer.unwrap_or_else(|| Err(io::Error::other("this boot of the host has ended")))
     }
 
     fn share(&self, bytes: Bytes) -> Bytes {
         match self.world() {
-            Some(mut world) => world.contents.share(bytes),
+            Some(mut world) => world.memory.share(bytes),
             None => bytes,
         }
     }
 
     fn leave(&self, remains: Remains) {
         // A boot leaves this while it ends, so it may be over.
-        if let Some(mut world) = self.shared.world_if_any() {
-            let machine = &mut world.hosts[self.host];
-            if machine.boot == self.boot && machine.blackout != self.boot {
-                machine.remains = Some(remains);
-            }
-        }
+        self.act_in_any_boot(|world| world.env.hosts[self.host].leave(self.boot, remains));
     }
 
     fn inherit(&self) -> Option<Remains> {
-        self.world()?.hosts[self.host].remains.take()
+        self.world()?.env.hosts[self.host].inherit()
     }
 
     fn emit(&self, event: &dyn Event) {
@@ -226,6 +239,6 @@ impl Arm for SimBackend {
     }
 
     fn planted(&self, plant: &'static str) -> bool {
-        self.world().is_some_and(|world| world.plants.iter().any(|p| p == plant))
+        self.world().is_some_and(|world| world.env.faults.is_bug_injected(plant))
     }
 }

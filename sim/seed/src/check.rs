@@ -44,127 +44,127 @@ impl View<'_> {
 
     /// How many hosts run the node under test; they are hosts `0..nodes`.
     pub fn nodes(&self) -> usize {
-        self.world.nodes
+        self.world.env.hosts.nodes().len()
     }
 
     /// How many hosts there are, clients among them.
     pub fn hosts(&self) -> usize {
-        self.world.hosts.len()
+        self.world.env.hosts.len()
     }
 
     /// When the run passed from phase to phase.
     pub fn instants(&self) -> Instants {
-        self.world.instants
+        self.world.progress.instants()
     }
 
     /// How many tasks the host's process has.
     pub fn tasks(&self, host: usize) -> usize {
-        self.world.hosts[host].tasks.len()
+        self.world.env.scheduler.tasks_of(host).len()
     }
 
     /// How many tasks the host's process has spawned, over all its boots.
     pub fn spawned(&self, host: usize) -> u64 {
-        self.world.hosts[host].spawned
+        self.world.env.scheduler.spawned(host)
     }
 
     /// A host's name.
     pub fn name(&self, host: usize) -> &str {
-        &self.world.hosts[host].name
+        self.world.env.hosts[host].name()
     }
 
     /// Whether the host's process exists (it may be paused).
     pub fn live(&self, host: usize) -> bool {
-        self.world.hosts[host].live
+        self.world.env.hosts[host].is_live()
     }
 
     /// Whether the host's process is paused.
     pub fn paused(&self, host: usize) -> bool {
-        self.world.hosts[host].paused_at.is_some()
+        self.world.env.hosts[host].is_paused()
     }
 
     /// Whether frames that `a` sends now arrive at `b` without a fault having to end first.
     pub fn reaches(&self, a: usize, b: usize) -> bool {
-        !self.world.links.is_silent(a, b)
+        !self.world.network.is_silent((a, b))
     }
 
     /// Whether some node is down or paused, or some node does not hear another.
     pub fn disturbed(&self) -> bool {
-        let nodes = 0..self.world.nodes;
-        nodes.clone().any(|h| !self.live(h) || self.paused(h)) || self.world.links.any_silent()
+        let env = &self.world.env;
+        env.hosts.nodes().any(|h| !self.live(h) || self.paused(h))
+            || self.world.network.any_node_is_unheard(env)
     }
 
     /// Whether a fault took or changed bytes of the host's disk that were durable.
     pub fn damaged(&self, host: usize) -> bool {
-        self.world.hosts[host].damaged
+        self.world.storage.disk(host).losses().is_damaged()
     }
 
     /// Whether the host lost durable bytes or names such that nobody could notice for sure.
     pub fn forgot(&self, host: usize) -> bool {
-        self.world.hosts[host].strain.disk.forgot
+        self.world.storage.disk(host).losses().has_forgotten()
     }
 
     /// Whether the host's node refused to serve from such a disk; it stays down.
     pub fn refused(&self, host: usize) -> bool {
-        self.world.hosts[host].refused
+        self.world.env.hosts[host].has_refused()
     }
 
     /// Whether the cluster had not come back from the blackout when reading back began. What cannot be read
     /// then may be there all the same; what reads as missing is gone whatever else was late.
     pub fn overdue(&self) -> bool {
-        self.world.overdue
+        self.world.progress.is_overdue()
     }
 
     /// How many bytes of a file would survive a power loss now, counted from its beginning.
     pub fn durable_len(&self, host: usize, path: &str) -> u64 {
-        self.world.hosts[host].files.durable_len(path)
+        self.world.storage.disk(host).files().durable_len(path)
     }
 
     /// The virtual time at which the host's monotonic clock shows `mono_ns`, if it goes on as it goes now.
     pub fn true_time(&self, host: usize, mono_ns: u64) -> Time {
-        self.world.true_time(host, Mono(mono_ns))
+        self.world.clocks[host].true_time(Mono(mono_ns))
     }
 
     /// The boot of the host's process, counted from 1.
     pub fn boot(&self, host: usize) -> u32 {
-        self.world.hosts[host].boot
+        self.world.env.hosts[host].boot()
     }
 
     /// Bytes that the host's node has written to files under this class, over all its boots.
     pub fn written(&self, host: usize, class: &str) -> u64 {
-        self.world.hosts[host].written.get(class).copied().unwrap_or(0)
+        self.world.storage.disk(host).written(class)
     }
 
     /// Bytes in the host's files whose names start with `prefix`, durable or not.
     pub fn bytes_below(&self, host: usize, prefix: &str) -> u64 {
-        let files = &self.world.hosts[host].files;
+        let files = self.world.storage.disk(host).files();
         let found = files.list(prefix).into_iter().filter_map(|path| files.find(&path));
         found.map(|file| files.len(file)).sum()
     }
 
     /// Bytes that the host's process holds in memory.
     pub fn held(&self, host: usize) -> u64 {
-        let host = &self.world.hosts[host];
-        if host.live { host.heap.held() } else { 0 }
+        if self.live(host) { self.world.memory.heap(host).held() } else { 0 }
     }
 
     /// The most that it has held, over all its boots.
     pub fn held_max(&self, host: usize) -> u64 {
-        self.world.hosts[host].heap.peak()
+        self.world.memory.heap(host).peak()
     }
 
     /// Bytes that it has allocated, over all its boots.
     pub fn allocated(&self, host: usize) -> u64 {
-        self.world.hosts[host].heap.allocated()
+        self.world.memory.heap(host).allocated()
     }
 
     /// Whether any fault of the plan has had an effect so far.
     pub fn faults_had_effect(&self) -> bool {
-        self.world.effects.iter().any(|count| *count > 0)
+        self.world.env.faults.any_effect()
     }
 
     /// Whether the run has an observer, such as a report that is being recorded.
     pub fn observed(&self) -> bool {
-        self.world.observed.is_some()
+        self.world.env.observation.is_on()
     }
 
     /// What the host said it is: `leader`, `follower` ...

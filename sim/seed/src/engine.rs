@@ -14,25 +14,24 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use host::{Host, Members};
+use host::Host;
 
 use crate::Time;
 use crate::backend::SimBackend;
 use crate::branch::Branch;
 use crate::check::FinalFault;
 use crate::event::KernelEvent;
-use crate::executor::unsupported;
 use crate::fault::Fault;
 use crate::observe::Audience;
 use crate::outcome::{Class, Violation};
 use crate::panics::contained;
 use crate::plan::{Drawn, Fired, Mask};
-use crate::profile::Profile;
 use crate::registry::{Boot, Params};
 use crate::shared::Shared;
 use crate::task::spawn;
+use crate::unsupported;
 use crate::workload::Load;
-use crate::world::{Due, Sight, World};
+use crate::world::{Due, EngineEvent, Sight};
 use stall::Stall;
 
 /// How often the claims that must come about are asked whether they have.
@@ -44,10 +43,6 @@ const LOOK_EVERY_NS: Time = 50_000_000;
 const PREPARE_NS: Time = 3_600_000_000_000;
 /// How long all hosts stay dark in the blackout.
 const DARK_NS: Time = 500_000_000;
-/// How long a supervisor waits before it starts again a node that ended by itself.
-const RESTART_NS: Time = 100_000_000;
-/// For how long an error that a fault gave to a node accounts for its end.
-const EXCUSE_NS: Time = 1_000_000_000;
 /// Who was woken goes on within this; the engine itself may be asked again before.
 const STIRS_WITHIN_NS: Time = 1_000_000;
 /// Engine events between two looks at the bytes that the run holds.
@@ -79,7 +74,9 @@ pub(crate) struct Setup {
     pub reads_back: Option<String>,
     pub final_fault: FinalFault,
     pub mask: Arc<Mask>,
-    pub profile: Profile,
+    /// `limits.polls` and `limits.memory`.
+    pub polls_max: u64,
+    pub bytes_max: u64,
     pub until: Option<Time>,
     /// Where the run leaves its seed's draws; lines from `fork_from` on are armed then and not before.
     pub fork: Option<Branch>,
@@ -159,22 +156,22 @@ impl Engine {
     pub fn new(shared: Shared, setup: Setup) -> Engine {
         {
             let mut world = shared.world();
-            for host in 0..world.nodes {
+            for host in world.env.hosts.nodes() {
                 world.boot(host);
             }
             let at = setup.boot_ns;
-            world.schedule(at, Due::Phase);
+            world.env.scheduler.schedule(at, EngineEvent::Phase);
             if let Some(branch) = setup.fork {
-                world.schedule(branch.at, Due::Fork);
+                world.env.scheduler.schedule(branch.at, EngineEvent::Fork);
             }
             if let Some(at) = setup.look_at.filter(|at| *at < Time::MAX) {
-                world.schedule(at, Due::Look);
+                world.env.scheduler.schedule(at, EngineEvent::Look);
             }
-            world.schedule(0, Due::Phase);
+            world.env.scheduler.schedule(0, EngineEvent::Phase);
             if let Some(at) = setup.until {
-                world.schedule(at, Due::Phase);
+                world.env.scheduler.schedule(at, EngineEvent::Phase);
             }
-            world.engine_listens();
+            world.env.scheduler.enable_alarms();
         }
         let armed = 0..setup.fork_from;
         let planned = setup.lines.len();
@@ -196,41 +193,22 @@ impl Engine {
     }
 
     fn handle(&mut self, at: Time, due: Due) {
-        let shared = self.shared;
-        // Taken by each for itself, for the steps of the engine take it too.
-        let world = || shared.world();
-        match due {
-            Due::Complete(ticket) => world().complete_due(ticket),
-            Due::DialTimeout(ticket) => world().dial_timeout(ticket),
-            Due::Syn { ticket, from, to, port, style, attempt } => {
-                world().on_syn((ticket, from, to, port), style, attempt)
-            }
-            Due::SynAck { ticket, end, attempt } => world().on_syn_ack(ticket, end, attempt),
-            Due::Refused(ticket) => world().refused(ticket),
-            Due::Arrive { end, item } => world().arrive(end, item),
-            Due::Retry { end } => world().retry(end),
-            Due::Unread { end } => world().unread(end),
-            Due::Reset { end } => world().reset(end),
-            Due::Echo { end, line } => world().echo(end, line),
-            Due::Read { end, spell } => world().read(end, spell),
-            Due::Cpu(host) => world().pump_cpu(host),
-            Due::Device(device) => world().pump_device(device),
-            Due::Writeback(host) => world().writeback(host),
-            Due::Boot { host } => self.boot(host),
-            Due::Exited { host, boot, error } => world().exited(host, boot, error),
-            Due::Panicked { host, text, .. } if unsupported::is_reported_by(&text) => {
-                let name = world().hosts[host].name.clone();
+        let Some(event) = self.shared.world().dispatch(due) else { return };
+        match event {
+            EngineEvent::Boot { host } => self.boot(host),
+            EngineEvent::Panicked { host, text, .. } if unsupported::is_reported_by(&text) => {
+                let name = self.shared.world().env.hosts[host].name().to_string();
                 self.give_up(format!("{name}: {text}"));
             }
-            Due::Panicked { host, boot, text } => world().panicked(host, boot, text),
-            Due::Fire { line, there } => self.fire(at, line, there),
-            Due::FaultAgain { line, number } => self.again(at, line, number),
-            Due::FaultEnd { line } => self.end_line(line),
-            Due::Collected { host, boot } => world().collected(host, boot),
-            Due::CoreBack { host, boot, thread } => world().core_back(host, boot, thread),
-            Due::Phase => self.step(),
-            Due::Fork => self.fork(),
-            Due::Look => {
+            EngineEvent::Panicked { host, boot, text } => {
+                self.shared.world().on_panic(host, boot, text)
+            }
+            EngineEvent::Fire { line, there } => self.fire(at, line, there),
+            EngineEvent::FaultAgain { line, number } => self.again(at, line, number),
+            EngineEvent::FaultEnd { line } => self.end_line(line),
+            EngineEvent::Phase => self.step(),
+            EngineEvent::Fork => self.fork(),
+            EngineEvent::Look => {
                 self.look();
                 self.stage = Stage::Over;
             }
@@ -250,11 +228,13 @@ impl Engine {
     fn flush(&mut self) {
         let (facts, dead) = {
             let mut world = self.shared.world();
-            if world.outbox.is_empty() && world.graveyard.is_empty() {
+            let env = &mut world.env;
+            if env.scheduler.has_discarded() {
+                env.hosts.mark_changed();
+            } else if env.outbox.is_empty() {
                 return;
             }
-            world.lifecycle_changed |= !world.graveyard.is_empty();
-            (std::mem::take(&mut world.outbox), std::mem::take(&mut world.graveyard))
+            (env.outbox.take(), env.scheduler.take_discarded())
         };
         for (host, fact) in facts {
             self.shared.emit(&mut self.shared.world(), host, &fact);
@@ -268,19 +248,10 @@ impl Engine {
     fn boot(&mut self, host: usize) {
         let (boot, name, members, changes) = {
             let mut world = self.shared.world();
-            let machine = &mut world.hosts[host];
-            if machine.live || !machine.powered || !machine.downs.is_empty() || machine.refused {
-                return;
-            }
-            (machine.erred_at, machine.doomed_at, machine.met_harm) = (None, None, false);
-            machine.boot += 1;
-            machine.live = true;
-            let boot = machine.boot;
-            let name = machine.name.clone();
-            let changes = machine.changes.clone();
-            world.lifecycle_changed = true;
-            let me = if host < world.nodes { host as u64 + 1 } else { 0 };
-            (boot, name, Members { me, ..world.members.clone() }, changes)
+            let Some(boot) = world.start_process(host) else { return };
+            let hosts = &world.env.hosts;
+            let changes = hosts[host].changed_settings().clone();
+            (boot, hosts[host].name().to_string(), hosts.members(host), changes)
         };
         let start = match changes.is_empty() {
             true => self.setup.boot.clone(),
@@ -296,9 +267,7 @@ impl Engine {
             // Called inside the task, so that what it spawns on madsim belongs to this host.
             let node = start(Host::new(Arc::new(backend)), members);
             let error = node.await.err().map(|e| e.to_string());
-            let mut world = shared.world();
-            let now = world.now();
-            world.schedule(now, Due::Exited { host, boot, error });
+            shared.world().env.scheduler.schedule_in(0, Due::Exited { host, boot, error });
         };
         self.spawn_root(host, Box::pin(root));
     }
@@ -320,7 +289,7 @@ impl Engine {
 
     fn spawn_root(&mut self, host: usize, root: host::arm::BoxFuture) -> u64 {
         let mut world = self.shared.world();
-        let thread = world.thread(host, "main");
+        let thread = world.cpus.thread(host, "main");
         spawn(self.shared, &mut world, host, thread, "main", root)
     }
 
@@ -329,23 +298,23 @@ impl Engine {
         let shared = self.shared;
         let mut world = shared.world();
         let now = world.now();
-        let polls = world.polls;
+        let polls = world.env.stats.totals().polls;
+        let Setup { polls_max, bytes_max, .. } = self.setup;
         let mut trouble = None;
-        if let Some(text) = world.livelock.take() {
+        if let Some(text) = world.env.status.take_livelock() {
             trouble = Some((Class::Livelock, text));
-        } else if let Some(text) = world.panic.take() {
+        } else if let Some(text) = world.env.status.take_panic() {
             trouble = Some((Class::Panic, text));
-        } else if polls > world.polls_max {
-            trouble = Some((Class::Time, format!("more than {} polls", world.polls_max)));
-        } else if self.handled.is_multiple_of(MEMORY_STRIDE) && world.bytes_held() > world.bytes_max
-        {
-            let text = format!(
-                "the run holds {} bytes; it may hold {}",
-                world.bytes_held(),
-                world.bytes_max
-            );
+        } else if polls > polls_max {
+            trouble = Some((Class::Time, format!("more than {polls_max} polls")));
+        } else if self.handled.is_multiple_of(MEMORY_STRIDE) && world.bytes_held() > bytes_max {
+            let text =
+                format!("the run holds {} bytes; it may hold {bytes_max}", world.bytes_held());
             trouble = Some((Class::Memory, text));
-        } else if world.nothing_to_come() && self.active.is_empty() && world.clients_left > 0 {
+        } else if world.env.scheduler.is_idle()
+            && self.active.is_empty()
+            && world.progress.clients_left() > 0
+        {
             match self.idle_since {
                 Some((since, before)) if before == polls && now >= since + STIRS_WITHIN_NS => {
                     let record = || Stall::record(&world, &shared.history(), self.report.class);
@@ -354,7 +323,7 @@ impl Engine {
                 Some((_, before)) if before == polls => {}
                 _ => {
                     self.idle_since = Some((now, polls));
-                    world.schedule(now + STIRS_WITHIN_NS, Due::Phase);
+                    world.env.scheduler.schedule(now + STIRS_WITHIN_NS, EngineEvent::Phase);
                 }
             }
         } else {
@@ -374,7 +343,7 @@ impl Engine {
     /// Handles all that is due. The report, if that ends the run.
     pub fn turn(&mut self) -> Option<Box<Report>> {
         loop {
-            let due = self.shared.world().pop_due();
+            let due = self.shared.world().env.scheduler.pop_due();
             let idle = due.is_none();
             if let Some((at, due)) = due {
                 self.handled += 1;
@@ -394,63 +363,9 @@ impl Engine {
                 }
                 return Some(Box::new(std::mem::take(&mut self.report)));
             }
-            if idle && self.shared.world().outbox.is_empty() {
+            if idle && self.shared.world().env.outbox.is_empty() {
                 return None;
             }
-        }
-    }
-}
-
-impl World {
-    fn exited(&mut self, host: usize, boot: u32, error: Option<String>) {
-        if self.hosts[host].boot != boot || !self.hosts[host].live {
-            return;
-        }
-        let asked = self.hosts[host].stopping;
-        let line = self.hosts[host].stopped_by;
-        let since = |at: Time| self.now() - at;
-        let excused = self.hosts[host].erred_at.map(since).is_some_and(|ns| ns <= EXCUSE_NS);
-        let refuses = self.hosts[host].may_refuse();
-        self.crash(host);
-        self.outbox.pop();
-        if let Some(why) = &error {
-            self.ended(host, (excused, refuses), &format!(" gave up: {why}"));
-        }
-        self.outbox.push((host, KernelEvent::Exited { error }));
-        if asked {
-            self.effects[line] += 1;
-            // The fault that asked may have ended while the node still stopped.
-            if self.hosts[host].downs.is_empty() {
-                self.boot(host);
-            }
-        }
-    }
-
-    fn panicked(&mut self, host: usize, boot: u32, text: String) {
-        if self.hosts[host].boot != boot || !self.hosts[host].live {
-            return;
-        }
-        // A task that a fault made panic ends its boot with that.
-        let excused = self.hosts[host].doomed_at.is_some();
-        self.crash(host);
-        self.outbox.pop();
-        self.ended(host, (excused, false), &format!(": {text}"));
-        self.outbox.push((host, KernelEvent::Panicked { text }));
-    }
-
-    /// A node ended by itself and with a complaint. Where an error or a panic that a fault made accounts for
-    /// that, its supervisor starts it again. Where it has read what a fault harmed, it refuses to serve, and
-    /// stays down; a panic is no way to refuse. Everywhere else it is a failure of the run.
-    fn ended(&mut self, host: usize, (excused, refuses): (bool, bool), why: &str) {
-        if excused {
-            self.nodes_excused += 1;
-            let at = self.now() + RESTART_NS;
-            self.schedule(at, Due::Boot { host });
-        } else if refuses {
-            self.nodes_refused += 1;
-            self.hosts[host].refused = true;
-        } else if !self.tolerates_panics {
-            self.panic = Some(format!("{}{why}", self.hosts[host].name));
         }
     }
 }

@@ -9,24 +9,24 @@
 //! - The first `madsim::task::spawn` moves it to `per_host` mode, where each host is a madsim node, which is
 //!   paused and killed with the host.
 //!
-//! `clock` keeps madsim's clock equal to the world's, and `unsupported` disables madsim's network and files.
+//! `crate::madsim_clock` keeps madsim's clock equal to the world's, and `crate::unsupported` explains why
+//! madsim's network and files are disabled.
 
-mod clock;
 mod direct;
+mod nodes;
 mod per_host;
-pub(crate) mod unsupported;
+mod turn;
 
-use madsim::runtime::{NodeHandle, Runtime};
-
-pub(crate) use clock::MadsimClock;
+use madsim::runtime::Runtime;
 
 use crate::engine::{Engine, Report};
 use crate::history::History;
+use crate::madsim_clock::FOREVER;
 use crate::panics::contained;
-use crate::ready::{READY, Ready, Runner};
+use crate::ready::{READY, Ready};
 use crate::shared::Shared;
-use crate::task;
 use crate::world::World;
+use nodes::{create_node, disable_net_and_fs, kill_tasks};
 
 /// Runs until the engine has its report, and ends every madsim task. `seed` decides the schedule.
 pub(crate) fn run(
@@ -37,7 +37,7 @@ pub(crate) fn run(
 ) -> (World, History, Report) {
     READY.with_borrow_mut(|ready| ready.begin(seed));
     let first = create_node(runtime);
-    unsupported::disable_net_and_fs(runtime, shared);
+    disable_net_and_fs(runtime, shared);
     let (mut report, nodes) = match direct::run(runtime, &first, shared, engine) {
         direct::Exit::Finished(report) => (report, vec![first.id()]),
         direct::Exit::Spawned(spawned) => per_host::run(runtime, first, shared, spawned),
@@ -47,35 +47,17 @@ pub(crate) fn run(
         && !has_madsim_tasks
         && !any_madsim_timer(runtime)
     {
-        stall.confirm_as_deadlock(&mut report, &mut shared.history());
+        report.class = Some(stall.confirm_as_deadlock(&mut shared.history()));
     }
     let (world, history) = shared.take();
     for node in nodes {
-        per_host::kill_tasks(runtime.handle(), node);
+        kill_tasks(runtime.handle(), node);
     }
     // madsim drops a killed task at its next turn.
     let _ = contained(|| runtime.block_on(async {}));
     // A pending timer whose waker holds the clock would keep all timers from being freed.
     fire_all_timers(runtime);
     (world, history, *report)
-}
-
-/// All nodes have the same name, because madsim answers `gethostname` with it and the first node exists
-/// before its host is known.
-fn create_node(runtime: &Runtime) -> NodeHandle {
-    runtime.create_node().name("wavetank").build()
-}
-
-/// Gives the runner its turn. Returns the report if that turn ends the run.
-#[inline(always)]
-fn turn(shared: Shared, engine: &mut Engine, runner: Runner) -> Option<Box<Report>> {
-    READY.with_borrow_mut(Ready::begin_turn);
-    let (report, last) = match runner.task() {
-        Some(id) => (None, task::turn(shared, id)),
-        None => (engine.turn(), false),
-    };
-    READY.with_borrow_mut(|ready| ready.ran(runner, last));
-    report
 }
 
 /// Whether a host task ever waited for a madsim timer. madsim does not show its pending timers, so this
@@ -86,5 +68,5 @@ fn any_madsim_timer(runtime: &Runtime) -> bool {
 }
 
 fn fire_all_timers(runtime: &Runtime) {
-    runtime.block_on(async { madsim::time::advance(clock::FOREVER) });
+    runtime.block_on(async { madsim::time::advance(FOREVER) });
 }

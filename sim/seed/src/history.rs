@@ -17,7 +17,7 @@ use crate::mask::Op;
 use crate::observe::Seen;
 use crate::verdict::{Excuse, Line, Violation};
 pub use crate::world::Trigger;
-use crate::world::{Due, Said, World};
+use crate::world::{EngineEvent, LastEvents, World};
 
 /// Trace lines kept at most: the last ones, and those before them that belong to a story.
 const LINES_MAX: usize = 200_000;
@@ -151,7 +151,7 @@ pub struct History {
     pub(crate) reach: Option<String>,
     pub(crate) reached_at: Option<Time>,
     /// The last event of each word that each host recorded, if somebody wants to know.
-    pub(crate) said: Option<Said>,
+    pub(crate) said: Option<LastEvents>,
 }
 
 impl History {
@@ -170,16 +170,16 @@ impl History {
     /// Takes in one fact.
     pub fn record(&mut self, world: &mut World, host: usize, event: &dyn Event) {
         let now = world.now();
-        let boot = world.hosts[host].boot;
+        let boot = world.env.hosts[host].boot();
         let word = event.word();
-        let kept = world.digest.add(|buffer| {
+        let kept = world.env.digest.add(|buffer| {
             let mut facts = Facts::new(buffer);
             facts.num(now).num(host as u64).num(u64::from(boot)).word(word);
             event.facts(&mut facts);
         });
         if kept {
             let text = format!("{}  {}", event.source(), event.text());
-            world.digest.tell(now, &world.hosts[host].name, text);
+            world.env.digest.tell(now, world.env.hosts[host].name(), text);
         }
         if let Some(said) = &mut self.said {
             let what = (host, event.source(), word);
@@ -194,13 +194,13 @@ impl History {
         self.trigger(host, word);
         self.awaited.note(word);
         self.write_line(world, host, now, event);
-        world.show(|| Seen::Event { by: world.actor(host), event });
+        world.env.show(|| Seen::Event { by: world.env.actor(host), event });
         let fact = Fact { at: now, host, boot, event };
         let view = View { world, roles: &self.roles };
         let mut found: Vec<(String, Finding, bool)> = Vec::new();
         let seeks = self.reach.is_some() && self.reached_at.is_none();
         let hearers = hearers(&mut self.hearers, &self.watches, (event, word));
-        let measured = self.measuring && !(self.preparing && host >= world.nodes);
+        let measured = self.measuring && !(self.preparing && !world.env.hosts.is_node(host));
         for watch in hearers {
             let watch = &mut self.watches[*watch];
             if watch.failed || (watch.measures_only && !measured) {
@@ -223,8 +223,10 @@ impl History {
             return;
         }
         for (check, finding, expected) in found {
-            world.show(|| Seen::Violated);
-            world.stop |= !expected;
+            world.env.show(|| Seen::Violated);
+            if !expected {
+                world.env.status.stop();
+            }
             self.violated(violation(world, check, now, finding), expected);
         }
     }
@@ -270,7 +272,7 @@ impl History {
     fn write_line(&mut self, world: &mut World, host: usize, at: Time, event: &dyn Event) {
         tracing::debug!(
             target: "wavetank",
-            host = world.hosts[host].name,
+            host = world.env.hosts[host].name(),
             source = event.source(),
             at_ns = at,
             "{}",
@@ -279,7 +281,7 @@ impl History {
         let asked = matches!(self.level, Trace::Short | Trace::Full);
         let wanted = match self.level {
             Trace::Full => true,
-            _ => (asked || world.observed.is_some()) && event.weight() >= Weight::Detail,
+            _ => (asked || world.env.observation.is_on()) && event.weight() >= Weight::Detail,
         };
         if !wanted {
             return;
@@ -287,23 +289,23 @@ impl History {
         if self.trace.len() >= LINES_MAX {
             thin(&mut self.trace);
         }
-        let still = |h: usize| self.overlay.contains(&h) || world.hosts[h].collecting.is_some();
+        let still = |h: usize| self.overlay.contains(&h) || world.env.hosts[h].is_collecting();
         let mark = |h: usize| match self.roles[h] {
             Some(role) if role.mark != '#' && still(h) => '~',
             Some(role) => role.mark,
             None => ' ',
         };
         if asked {
-            world.history_bytes += event.text().len() as u64 + LINE_BYTES;
+            world.env.stats.count_trace_bytes(event.text().len() as u64 + LINE_BYTES);
         }
         self.trace.push(Line {
             at,
-            host: world.hosts[host].name.clone(),
+            host: world.env.hosts[host].name().to_string(),
             source: event.source(),
             word: event.word(),
             text: event.text(),
             weight: event.weight(),
-            marks: (0..world.nodes).map(mark).collect(),
+            marks: world.env.hosts.nodes().map(mark).collect(),
         });
     }
 
@@ -410,7 +412,10 @@ impl History {
             if holds.map_err(|why| format!("when = \"{}\": {why}", trigger.word))? {
                 trigger.left = 0;
                 let at = world.now() + trigger.after;
-                world.schedule(at, Due::Fire { line: trigger.line, there: None });
+                world
+                    .env
+                    .scheduler
+                    .schedule(at, EngineEvent::Fire { line: trigger.line, there: None });
             }
         }
         Ok(self.triggers.iter().any(waits))
@@ -447,7 +452,7 @@ fn hearers<'a>(
 }
 
 fn violation(world: &World, check: String, at_ns: Time, finding: Finding) -> Violation {
-    let hosts = finding.hosts.iter().map(|h| world.hosts[*h].name.clone()).collect();
+    let hosts = finding.hosts.iter().map(|h| world.env.hosts[*h].name().to_string()).collect();
     Violation { check, at_ns, hosts, text: finding.text }
 }
 

@@ -30,6 +30,7 @@ pub mod evidence;
 mod executor;
 pub mod fault;
 pub mod history;
+mod madsim_clock;
 mod mask;
 pub mod model;
 pub mod observe;
@@ -46,6 +47,7 @@ pub mod shared;
 mod task;
 #[cfg(test)]
 mod tests;
+mod unsupported;
 mod verdict;
 pub mod workload;
 pub mod world;

@@ -8,7 +8,7 @@ use std::sync::Once;
 
 use madsim::task::NodeId;
 
-use crate::executor::unsupported;
+use crate::unsupported;
 
 /// Whose code this thread is running.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -4,14 +4,12 @@
 //! Whoever is woken during their own turn is ready after it; whoever is woken twice has one turn.
 
 use std::cell::RefCell;
-use std::sync::Arc;
-use std::task::{Wake, Waker};
+use std::task::Waker;
 
 use madsim::rand::{Rng, RngCore, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::Time;
-use crate::shared::Shared;
 
 /// The virtual time that a turn takes.
 const TURN_NS: std::ops::Range<Time> = 50..100;
@@ -36,29 +34,12 @@ impl Runner {
         READY.with_borrow_mut(|ready| ready.wake(self));
     }
 
-    /// Wakes this runner from outside the world, for as long as the run goes on.
-    pub fn waker(self, shared: Shared) -> Waker {
-        Waker::from(Arc::new(Bell { shared, runner: self }))
-    }
-}
-
-struct Bell {
-    shared: Shared,
-    runner: Runner,
-}
-
-impl Wake for Bell {
-    fn wake(self: Arc<Bell>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Bell>) {
-        if self.shared.is_here() {
-            READY.with_borrow_mut(|ready| {
-                ready.woken_by_madsim |= !ready.in_turn;
-                ready.wake(self.runner);
-            });
-        }
+    /// Wakes this runner through its waker, which madsim's timers and tasks may do between two turns.
+    pub fn wake_from_waker(self) {
+        READY.with_borrow_mut(|ready| {
+            ready.woken_by_madsim |= !ready.in_turn;
+            ready.wake(self);
+        });
     }
 }
 

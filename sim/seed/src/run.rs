@@ -7,84 +7,34 @@
 
 mod build;
 mod ledger;
+mod measures;
+mod options;
 mod shell;
 mod verdict;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
-use std::ops::Range;
 use std::sync::Arc;
 
-use host::unit;
 use host::unit::nanos;
 use madsim::runtime::Runtime;
 
 use crate::Time;
-use crate::branch::Branch;
-use crate::check::{Measure, Unit};
 use crate::draw::Draws;
 use crate::engine::{Engine, PlanLine, Setup};
 use crate::evidence::{Mistake, MistakeKind};
 use crate::executor;
-use crate::history::{History, Trace, Watch};
+use crate::history::{History, Watch};
 use crate::observe::Audience;
 use crate::outcome::{Examined, Outcome, Verdict};
 use crate::panics::{contain_panics, contained};
-use crate::plan::{Plan, Sky};
+use crate::plan::Plan;
 use crate::registry::{Property, Registry, near, unknown};
 use crate::scenario::{Scenario, Symptom, duration_jitter};
 use crate::shared::Plugin;
-
-/// What a poll costs the clock on average, in nanoseconds (drawn from 50 to 100).
-const POLL_NS: u64 = 75;
-
-/// The share of virtual time that so many polls took, in parts per million.
-pub fn tax(polls: u64, virtual_ns: u64) -> u64 {
-    polls.saturating_mul(POLL_NS * 1_000_000) / virtual_ns.max(1)
-}
-/// Above this share of virtual time polls distort what is measured.
-pub const TAX_WARN_PPM: u64 = 10_000;
-/// Above this share the run is not a claim.
-pub const TAX_MAX_PPM: u64 = 30_000;
-
-/// How to run.
-#[derive(Clone, Debug, Default)]
-pub struct Options {
-    /// The seed.
-    pub seed: u64,
-    /// Another interleaving of the same tasks.
-    pub weave: u64,
-    /// Defects to plant.
-    pub plants: Vec<String>,
-    /// Checks to leave out.
-    pub mute: Vec<String>,
-    /// How much to write down.
-    pub trace: Trace,
-    /// A plan that replaces the scenario's faults.
-    pub plan: Option<Plan>,
-    /// Where the run leaves its seed's draws.
-    pub branch: Option<Branch>,
-    /// A `sometimes` whose first time is wanted, and how many branches from there.
-    pub explore: Option<(String, u64)>,
-    /// Entries of the digest whose text is wanted.
-    pub window: Range<u64>,
-    /// An instant at which the run ends and says how things stand; the last there is, `Time::MAX`, is
-    /// where it ends by itself.
-    pub look_at: Option<Time>,
-    /// The run is given up at this virtual time, in nanoseconds, if it has no verdict by then.
-    pub until: Option<Time>,
-    /// Other hash keys: what `verify` and second runs put around a run.
-    pub perturbed: bool,
-    /// Another day on the wall clocks, which `verify` adds where the node does not record what day it is.
-    pub other_wall: bool,
-}
-
-impl Options {
-    /// A plain run of a seed.
-    pub fn seed(seed: u64) -> Options {
-        Options { seed, ..Options::default() }
-    }
-}
+use crate::unsupported;
+pub use measures::{TAX_MAX_PPM, TAX_WARN_PPM, show, tax};
+pub use options::Options;
 
 /// How the error begins if the simulator itself is at fault.
 pub const PANICKED: &str = "the simulator itself panicked";
@@ -242,10 +192,6 @@ fn setup(
             loads.push((load.clone(), first));
         }
     }
-    let mut profile = scenario.profile.clone();
-    if plan.sky == Sky::Calm {
-        profile.hardware.calm();
-    }
     let node = registry.node(&scenario.cluster.node.0).expect("resolved");
     let mut config = scenario.config.clone();
     config.extend(scenario.drawn_config(&Draws::new(options.seed)));
@@ -262,7 +208,8 @@ fn setup(
         reads_back: reads_back(scenario, registry)?,
         final_fault: scenario.check_settings().final_fault,
         mask: Arc::new(plan.mask.clone()),
-        profile,
+        polls_max: scenario.limits.polls,
+        bytes_max: scenario.limits.memory.0,
         until: options.until,
         fork: options.branch,
         fork_from,
@@ -315,23 +262,13 @@ fn on_thread(
     let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
     runtime.add_simulator::<Plugin>();
     let shell = shell::build(seed);
-    let lines = setup.lines.len();
     let main = async {
         let before = canary();
         let shared = runtime.block_on(async { *madsim::plugin::simulator::<Plugin>().shared });
-        let mut world = build::build(scenario, options, draws, &setup);
-        world.effects = vec![0; lines + 1];
-        world.tolerance = scenario.atlas.clone();
-        world.digest.keep(options.window.clone());
-        let mut history = History::new(watches, world.hosts.len(), options.trace);
-        if options.trace == Trace::Full {
-            world.moments.record();
-        }
+        let world = build::build(scenario, options, draws, &setup, plan.sky);
+        let mut history = History::new(watches, world.env.hosts.len(), options.trace);
         history.reach = options.explore.as_ref().map(|(word, _)| word.clone());
         history.said = options.look_at.map(|_| Default::default());
-        if let Some(observer) = &setup.audience.observer {
-            world.admit_observer(observer.clone());
-        }
         shared.install(world, history);
         let (world, history, report) =
             executor::run(&runtime, shared, Engine::new(shared, setup), seed);
@@ -340,8 +277,7 @@ fn on_thread(
     // Through the handle: a runtime's own block_on would never come back from a yield.
     let (mut world, history, report, canary) =
         shell.handle().block_on(tokio_real::task::unconstrained(main));
-    for task in &mut world.tasks {
-        let body = task.body.take();
+    for body in world.env.scheduler.drain_bodies() {
         // The run is over for the node's Drop too, and it may panic as it likes.
         let _ = contained(|| drop(body));
     }
@@ -349,7 +285,7 @@ fn on_thread(
         return Err(why);
     }
     if shell.metrics().num_alive_tasks() > 0 {
-        return Err(executor::unsupported::TOKIO_SPAWN.to_string());
+        return Err(unsupported::TOKIO_SPAWN.to_string());
     }
     let plan = ledger::with_strikes(plan, &world);
     verdict::judge(scenario, options, plan, (world, history, report), canary)
@@ -358,17 +294,6 @@ fn on_thread(
 /// What hash order this thread would give: a pure function of seed and of how many maps there were.
 fn canary() -> u64 {
     RandomState::new().hash_one(0u64)
-}
-
-/// A measure for people.
-pub fn show(measure: &Measure) -> String {
-    match measure.unit {
-        Unit::Time => format!("{} ms", unit::millis(measure.value)),
-        Unit::Bytes => format!("{:.1} MB", measure.value as f64 / 1e6),
-        Unit::Rate => format!("{:.1} /s", measure.value as f64 / 1e3),
-        Unit::Count => measure.value.to_string(),
-        Unit::Ratio => format!("{:.2}", measure.value as f64 / 1e3),
-    }
 }
 
 /// A long-lived registry, as runs on many threads want it.

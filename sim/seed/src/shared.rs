@@ -18,7 +18,7 @@ use madsim::task::NodeId;
 use madsim::time::TimeHandle;
 
 use crate::history::History;
-use crate::world::{Due, World};
+use crate::world::World;
 
 /// Where a part lies. The thread's end does not drop it: after a panic of the simulator no node's `Drop`
 /// is to run.
@@ -80,9 +80,7 @@ impl Shared {
     #[inline]
     pub(crate) fn world_if_any(self) -> Option<Lent<World>> {
         let mut world: Lent<World> = self.is_here().then(Lent::new)?;
-        if world.madsim_clock.is_some() {
-            world.catch_up_with_madsim();
-        }
+        world.env.scheduler.sync_with_madsim();
         Some(world)
     }
 
@@ -93,11 +91,11 @@ impl Shared {
         let now = world.now();
         if !history.due.is_empty() {
             for (line, there, after) in history.due.drain(..) {
-                world.heard(line, there, now, after);
+                world.env.trigger(line, there, now, after);
             }
         }
-        if world.stop {
-            world.schedule(now, Due::Phase);
+        if world.env.status.is_stopped() {
+            world.env.scheduler.wake_engine();
         }
     }
 }

@@ -4,14 +4,36 @@
 //! contains a panic as the end of that node's boot, and drops the future when the boot ends. The world keeps
 //! the future between turns, so a paused host can be crashed; nothing is dropped while the world is lent.
 
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 
 use host::arm::BoxFuture;
 
 use crate::panics::contained;
-use crate::ready::{READY, Runner};
+use crate::ready::Runner;
 use crate::shared::Shared;
-use crate::world::{Body, Due, Gate, Tap, World};
+use crate::world::{Body, EngineEvent, Env, Tap, World};
+
+/// A task that is polled more often than this within a virtual second wakes itself.
+const LIVELOCK_POLLS: u64 = 1_000_000;
+
+/// Wakes a task for as long as its run goes on.
+struct TaskWaker {
+    shared: Shared,
+    runner: Runner,
+}
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<TaskWaker>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<TaskWaker>) {
+        if self.shared.is_here() {
+            self.runner.wake_from_waker();
+        }
+    }
+}
 
 /// Starts a task of a host.
 pub(crate) fn spawn(
@@ -19,53 +41,76 @@ pub(crate) fn spawn(
     world: &mut World,
     host: usize,
     thread: u32,
-    what: &'static str,
+    name: &'static str,
     future: BoxFuture,
 ) -> u64 {
-    let runner = Runner::of(world.tasks.len() as u64);
-    let tap = world.observed.is_some().then(|| Tap::new(host));
-    READY.with_borrow_mut(|ready| ready.admit(runner));
-    world.add_task(host, thread, what, Body { future, waker: runner.waker(shared), tap })
+    let tap = world.env.observation.is_on().then(|| Tap::new(host));
+    let thread = (thread, world.cpus.thread_name(host, thread));
+    world.env.scheduler.spawn(host, thread, name, |runner| Body {
+        future,
+        waker: Waker::from(Arc::new(TaskWaker { shared, runner })),
+        tap,
+    })
+}
+
+/// Counts a poll. Returns false, and ends the run, if it shows that the task wakes itself forever.
+#[inline]
+fn count_poll(env: &mut Env, id: u64) -> bool {
+    let now = env.now();
+    env.stats.count_poll();
+    let task = env.scheduler.task_mut(id);
+    let polls = task.count_poll(now);
+    if polls <= LIVELOCK_POLLS || env.status.has_livelock() {
+        return true;
+    }
+    env.status.set_livelock(format!(
+        "task `{}` of {} wakes itself: {polls} polls within one virtual second",
+        task.name(),
+        env.hosts[task.host()].name()
+    ));
+    env.status.stop();
+    env.scheduler.wake_engine();
+    false
 }
 
 /// Gives a task its turn. Whether that was its last.
 #[inline(always)]
 pub(crate) fn turn(shared: Shared, id: u64) -> bool {
     let mut world = shared.world();
-    let doomed = match world.enter(id) {
-        Gate::Dead => {
-            let dead = world.tasks[id as usize].body.take();
-            drop(world);
-            let _ = contained(|| drop(dead));
-            return true;
-        }
-        Gate::Wait => return false,
-        Gate::Run => false,
-        Gate::Panic => true,
-    };
-    let task = &mut world.tasks[id as usize];
-    let host = task.host;
-    let mut body = task.body.take().expect("a task that lives has its future");
-    let boot = world.hosts[host].boot;
-    world.current_waker = body.waker.data().addr();
+    let World { env, cpus, .. } = &mut *world;
+    if env.scheduler.task(id).is_done() {
+        let dead = env.scheduler.task_mut(id).take_body();
+        drop(world);
+        let _ = contained(|| drop(dead));
+        return true;
+    }
+    if !cpus.may_poll(env, id) || !count_poll(env, id) {
+        return false;
+    }
+    let host = env.scheduler.task(id).host();
+    let boot = env.hosts[host].boot();
+    let injected_panic = env.scheduler.task_mut(id).take_injected_panic();
+    if let Some(line) = injected_panic {
+        env.hosts[host].note_injected_panic();
+        env.faults.add_effects(line, 1);
+    }
+    let mut body = env.scheduler.begin_poll(id);
     drop(world);
     let polled = contained(|| {
-        assert!(!doomed, "a fault made this task panic");
+        assert!(injected_panic.is_none(), "a fault made this task panic");
         match &body.tap {
             None => body.future.as_mut().poll(&mut Context::from_waker(&body.waker)),
             Some(tap) => tap.poll(&mut body.future, &body.waker),
         }
     });
     let panicked = |text| {
-        let mut world = shared.world();
-        let now = world.now();
-        world.schedule(now, Due::Panicked { host, boot, text });
+        shared.world().env.scheduler.schedule_in(0, EngineEvent::Panicked { host, boot, text });
     };
     match polled {
         Ok(Poll::Pending) => {
-            let mut world = shared.world();
-            (world.current, world.current_waker) = (None, 0);
-            world.tasks[id as usize].body = Some(body);
+            let scheduler = &mut shared.world().env.scheduler;
+            scheduler.end_poll();
+            scheduler.task_mut(id).put_body(body);
             return false;
         }
         Ok(Poll::Ready(())) => {}
@@ -74,9 +119,7 @@ pub(crate) fn turn(shared: Shared, id: u64) -> bool {
     // A panic in Drop must not take the process down either.
     contained(|| drop(body)).unwrap_or_else(panicked);
     let mut world = shared.world();
-    (world.current, world.current_waker) = (None, 0);
-    if !world.tasks[id as usize].done {
-        world.finish_task(id);
-    }
+    world.env.scheduler.end_poll();
+    world.finish_task(id);
     true
 }

@@ -107,12 +107,12 @@ pub struct RunProbe(Shared);
 impl RunProbe {
     /// The topics that clients have passed to [`Client::declare_topic`], sorted.
     pub fn topics(self) -> Vec<String> {
-        self.0.world_if_any().map_or(Vec::new(), |world| world.topics.iter().cloned().collect())
+        self.0.world_if_any().map_or(Vec::new(), |world| world.progress.topics())
     }
 
     /// Whether any injected fault has had an effect so far.
     pub fn faults_had_effect(self) -> bool {
-        self.0.world_if_any().is_some_and(|world| world.effects.iter().any(|count| *count > 0))
+        self.0.world_if_any().is_some_and(|world| world.env.faults.any_effect())
     }
 }
 
@@ -133,12 +133,7 @@ impl Client {
     /// To what faults urge this client now. To ask is to follow: it is an effect of the latest of them.
     pub fn urges(&self) -> Urges {
         let Some(mut world) = self.shared.world_if_any() else { return Urges::default() };
-        let world = &mut *world;
-        let urges = &world.hosts[self.at].strain.urges;
-        if let Some(line) = urges.latest() {
-            world.effects[line] += 1;
-        }
-        Urges::of(urges.all())
+        world.env.faults.follow_urges(self.at)
     }
 
     /// A handle for [`Load::untested`]. What a client does must not depend on it.
@@ -149,7 +144,7 @@ impl Client {
     /// Declares that this client is going to write to `topic`, whether or not it will succeed.
     pub fn declare_topic(&self, topic: &str) {
         if let Some(mut world) = self.shared.world_if_any() {
-            world.topics.insert(topic.to_string());
+            world.progress.declare_topic(topic);
         }
     }
 

@@ -8,7 +8,7 @@ use crate::event::KernelEvent;
 use crate::fault::Control;
 use crate::model::files::Survivor;
 use crate::plan::{Fired, Selector, When};
-use crate::world::{Due, World};
+use crate::world::{EngineEvent, World};
 
 impl Engine {
     /// A line of the plan acts. It is recorded for when it was due, so that its replay is due then too.
@@ -23,8 +23,8 @@ impl Engine {
         let (hosts, mut fired) = match plan {
             PlanLine::Exact(fired) => {
                 control.replay = Some(fired.survivors.clone());
-                let names = &control.world.names;
-                let hosts = fired.hosts.iter().filter_map(|n| names.get(n).copied()).collect();
+                let all = &control.world.env.hosts;
+                let hosts = fired.hosts.iter().filter_map(|name| all.find(name)).collect();
                 let at = if fired.when.is_some() { at } else { fired.at };
                 (hosts, Fired { survivors: Vec::new(), at, ..fired.clone() })
             }
@@ -55,7 +55,7 @@ impl Engine {
             self.report.fired.push((line, fired));
             return;
         }
-        if hosts.iter().all(|host| !control.world.hosts[*host].live) {
+        if hosts.iter().all(|host| !control.world.env.hosts[*host].is_live()) {
             self.report.down.insert(line);
         }
         // All faults end with the load.
@@ -66,14 +66,14 @@ impl Engine {
         fired.survivors = named(&world, survivors);
         if fired.lasts > 0 {
             let at = fired.at + fired.lasts;
-            world.schedule(at, Due::FaultEnd { line });
+            world.env.scheduler.schedule(at, EngineEvent::FaultEnd { line });
         }
         for (after, number) in agains {
-            world.schedule(at + after, Due::FaultAgain { line, number });
+            world.env.scheduler.schedule(at + after, EngineEvent::FaultAgain { line, number });
         }
         // The plan's act stands before what it did.
         let kind = fired.kind.clone();
-        world.outbox.insert(0, (hosts[0], KernelEvent::Fault { kind, text }));
+        world.env.outbox.push_front(hosts[0], KernelEvent::Fault { kind, text });
         self.report.fired.push((line, fired));
         self.active.push((line, hosts));
     }
@@ -82,7 +82,7 @@ impl Engine {
     fn strikes(&mut self, world: &World, line: usize) {
         let lines = &mut self.setup.lines;
         while lines.len() <= line {
-            let next = world.strikes.made[lines.len() - self.planned];
+            let next = world.env.faults.strikes()[lines.len() - self.planned];
             let (PlanLine::Drawn(drawn), fault) = &lines[next.of] else {
                 unreachable!("a line of an artifact strikes once")
             };
@@ -96,7 +96,7 @@ impl Engine {
         let Some((_, hosts)) = self.active.iter().find(|(l, _)| *l == line) else { return };
         let mut world = self.shared.world();
         let (plan, fault) = &self.setup.lines[line];
-        world.note("again", key(plan), number);
+        world.env.note("again", key(plan), number);
         let mut control = Control::new(&mut world, line, key(plan), AGAIN + number);
         if let PlanLine::Exact(fired) = plan {
             control.replay = Some(fired.survivors.clone());
@@ -106,7 +106,7 @@ impl Engine {
         let agains = control.agains;
         let survivors = named(&world, survivors);
         for (after, number) in agains {
-            world.schedule(at + after, Due::FaultAgain { line, number });
+            world.env.scheduler.schedule(at + after, EngineEvent::FaultAgain { line, number });
         }
         if let Some((_, fired)) = self.report.fired.iter_mut().find(|(l, _)| *l == line) {
             fired.survivors.extend(survivors);
@@ -130,7 +130,7 @@ const AGAIN: u64 = 2;
 
 /// What power losses left, by the names of the hosts.
 fn named(world: &World, survivors: Vec<(usize, Vec<Survivor>)>) -> Vec<(String, Vec<Survivor>)> {
-    let name = |(host, list): (usize, _)| (world.hosts[host].name.clone(), list);
+    let name = |(host, list): (usize, _)| (world.env.hosts[host].name().to_string(), list);
     survivors.into_iter().map(name).collect()
 }
 
@@ -151,7 +151,7 @@ fn select(
     there: Option<usize>,
 ) -> Vec<usize> {
     let nodes = control.nodes();
-    let live: Vec<usize> = (0..nodes).filter(|h| control.world.hosts[*h].live).collect();
+    let live: Vec<usize> = (0..nodes).filter(|h| control.world.env.hosts[*h].is_live()).collect();
     let says = |h: &usize, word: &str| history.roles[*h].is_some_and(|r| r.word == word);
     let leader =
         live.iter().copied().filter(|h| says(h, "leader")).max_by_key(|h| history.role_since[*h]);
@@ -176,7 +176,7 @@ fn select(
         Selector::Each => live,
         Selector::There => there.into_iter().filter(|h| *h < nodes).collect(),
         Selector::Named(names) => {
-            let named = |name: &String| control.world.names.get(name).copied();
+            let named = |name: &String| control.world.env.hosts.find(name);
             let mut hosts: Vec<Option<usize>> = names
                 .iter()
                 .map(|name| if name == "leader" { leader } else { named(name) })

@@ -17,7 +17,7 @@ use crate::outcome::{Class, Violation};
 use crate::plan::{Drawn, When};
 use crate::ready::{READY, Ready};
 use crate::workload::{Client, ClientFuture, Load};
-use crate::world::{Due, Moment, World};
+use crate::world::{EngineEvent, Moment, World};
 
 /// A branch takes one more than its number, up to this, from what the executor draws from, so that tasks
 /// interleave otherwise in each.
@@ -33,7 +33,7 @@ impl Engine {
     pub(super) fn step(&mut self) {
         let (now, stop, clients_left) = {
             let world = self.shared.world();
-            (world.now(), world.stop, world.clients_left)
+            (world.now(), world.env.status.is_stopped(), world.progress.clients_left())
         };
         if stop || self.setup.until.is_some_and(|until| now >= until) {
             self.stage = Stage::Over;
@@ -67,7 +67,7 @@ impl Engine {
         let until = now + PREPARE_NS;
         self.enter(Stage::Prepare { until }, "prepare");
         self.shared.history().preparing = true;
-        self.shared.world().schedule(until, Due::Phase);
+        self.shared.world().env.scheduler.schedule(until, EngineEvent::Phase);
         let numbers = self.setup.before.iter().copied().collect();
         self.start_clients(numbers, |load, client| load.load(client));
     }
@@ -77,10 +77,10 @@ impl Engine {
         self.enter(Stage::Load { until }, "load");
         {
             let mut world = self.shared.world();
-            world.instants.load_began = Some(now);
+            world.progress.begin_load(now);
             let mut history = self.shared.history();
             (history.armed, history.preparing) = (true, false);
-            world.schedule(until, Due::Phase);
+            world.env.scheduler.schedule(until, EngineEvent::Phase);
             self.load_from = now;
             self.arm(&mut world, &mut history, now);
         }
@@ -100,27 +100,28 @@ impl Engine {
             if let PlanLine::Drawn(Drawn { each: Some(each), origin, .. }) =
                 &self.setup.lines[line].0
             {
-                world.strikes.listen(line, origin.0, *each);
+                world.env.faults.strike_each(line, origin.0, *each);
             }
             match when {
                 Some(When::Event { word, on, nth, after }) => {
                     let word = word.clone();
                     let left = *nth;
                     let after = *after;
-                    let on = on.as_ref().and_then(|n| world.names.get(n).copied());
+                    let on = on.as_ref().and_then(|n| world.env.hosts.find(n));
                     let trigger = Trigger { line, word, on, left, after };
-                    match Moment::WORDS.contains(&trigger.word.as_str()) {
-                        true => world.moments.listen(trigger),
-                        false => history.triggers.push(trigger),
+                    if Moment::WORDS.contains(&trigger.word.as_str()) {
+                        world.env.faults.await_moment(trigger);
+                    } else {
+                        history.triggers.push(trigger);
                     }
                 }
                 Some(When::At(after)) => {
                     let at = self.load_from + after;
                     if at >= now {
-                        world.schedule(at, Due::Fire { line, there: None });
+                        world.env.scheduler.schedule(at, EngineEvent::Fire { line, there: None });
                     }
                 }
-                None => world.schedule(at, Due::Fire { line, there: None }),
+                None => world.env.scheduler.schedule(at, EngineEvent::Fire { line, there: None }),
             }
         }
     }
@@ -132,8 +133,9 @@ impl Engine {
         let shared = self.shared;
         let mut world = shared.world();
         let mut history = shared.history();
-        world.began_under = self.active.iter().map(|(line, _)| (*line, world.draws)).collect();
-        world.draws = world.draws.branch(branch.number);
+        let draws = world.env.draws;
+        world.env.faults.branch(self.active.iter().map(|(line, _)| *line), draws);
+        world.env.draws = draws.branch(branch.number);
         for _ in 0..=branch.number % SHUFFLES {
             READY.with_borrow_mut(Ready::reshuffle);
             madsim::rand::random::<u64>();
@@ -142,9 +144,9 @@ impl Engine {
         if self.setup.fork_from == lines && self.is_artifact() {
             return;
         }
-        world.drop_fires();
+        world.env.scheduler.drop_fires();
         history.triggers.clear();
-        world.moments.clear();
+        world.env.faults.stop_awaiting_moments();
         self.armed = self.setup.fork_from..lines;
         if matches!(self.stage, Stage::Load { .. }) {
             let now = world.now();
@@ -162,22 +164,22 @@ impl Engine {
         numbers: Vec<usize>,
         act: fn(Arc<dyn Load>, Client) -> ClientFuture,
     ) {
-        let (nodes, members) = {
+        let nodes = {
             let mut world = self.shared.world();
-            world.clients_left = numbers.len();
-            (world.nodes, world.members.clone())
+            world.progress.start_clients(numbers.len());
+            world.env.hosts.nodes().len()
         };
         self.client_tasks.clear();
         for number in numbers {
             let host = nodes + number;
-            let name = self.shared.world().hosts[host].name.clone();
+            let name = self.shared.world().env.hosts[host].name().to_string();
             let backend = SimBackend::new(self.shared, host, 1, name);
             let (load, first) = self.setup.loads[number].clone();
             let client = Client {
                 host: Host::new(Arc::new(backend)),
                 number: number as u64,
                 index: number as u64 - first,
-                members: members.clone(),
+                members: self.shared.world().env.hosts.members(host),
                 mask: self.setup.mask.clone(),
                 shared: self.shared,
                 at: host,
@@ -187,10 +189,9 @@ impl Engine {
                 // Called inside the task, so that what it spawns on madsim belongs to this host.
                 act(load, client).await;
                 let mut world = shared.world();
-                world.clients_left -= 1;
-                if world.clients_left == 0 {
-                    let now = world.now();
-                    world.schedule(now, Due::Phase);
+                world.progress.finish_client();
+                if world.progress.clients_left() == 0 {
+                    world.env.scheduler.wake_engine();
                 }
             };
             let task = self.spawn_root(host, Box::pin(root));
@@ -206,8 +207,9 @@ impl Engine {
         }
         {
             let mut world = self.shared.world();
-            world.drop_plan();
-            world.instants.healed = Some(now);
+            world.env.scheduler.drop_plan();
+            world.env.faults.stop_awaiting_moments();
+            world.progress.heal(now);
             self.shared.history().armed = false;
         }
         let lines: Vec<usize> = self.active.iter().map(|(line, _)| *line).collect();
@@ -216,7 +218,7 @@ impl Engine {
         }
         {
             let mut world = self.shared.world();
-            for host in 0..world.nodes {
+            for host in world.env.hosts.nodes() {
                 world.resume(host);
                 world.boot(host);
             }
@@ -227,9 +229,9 @@ impl Engine {
         let until = now + self.setup.recovery_ns;
         self.enter(Stage::Recovery { until }, "heal");
         let mut world = self.shared.world();
-        world.schedule(until, Due::Phase);
+        world.env.scheduler.schedule(until, EngineEvent::Phase);
         // Clients that are done already have nothing to go on with.
-        world.schedule(now, Due::Phase);
+        world.env.scheduler.wake_engine();
     }
 
     /// Clients ask for no more.
@@ -238,10 +240,8 @@ impl Engine {
         for task in &self.client_tasks {
             world.cancel_task(*task);
         }
-        world.client_rounds += 1;
-        world.lifecycle_changed = true;
-        world.clients_left = 0;
-        world.instants.load_ended = Some(now);
+        world.env.hosts.end_client_round();
+        world.progress.end_load(now);
     }
 
     /// Neither load nor faults from here on.
@@ -251,7 +251,7 @@ impl Engine {
         }
         let until = now + self.setup.settle_ns;
         self.enter(Stage::Settle { from: now, until }, name);
-        self.shared.world().schedule(now + ASK_EVERY_NS, Due::Phase);
+        self.shared.world().env.scheduler.schedule(now + ASK_EVERY_NS, EngineEvent::Phase);
     }
 
     /// The first claim that has not come about: its word and what it awaits.
@@ -287,7 +287,7 @@ impl Engine {
         }
         let awaited = self.awaited();
         if !awaited.is_empty() && now < until {
-            self.shared.world().schedule(now + ASK_EVERY_NS, Due::Phase);
+            self.shared.world().env.scheduler.schedule(now + ASK_EVERY_NS, EngineEvent::Phase);
             return;
         }
         for (check, what) in awaited {
@@ -309,11 +309,12 @@ impl Engine {
         let until = if fault == FinalFault::None { now } else { now + DARK_NS };
         self.enter(Stage::Dark { until }, "blackout");
         let mut world = self.shared.world();
-        for host in 0..world.nodes {
+        for host in world.env.hosts.nodes() {
             match fault {
                 FinalFault::PowerLoss => {
-                    let mut rng = world.draws.stream("blackout", world.identity(host), 0);
-                    world.power_loss(host, &mut rng, None);
+                    let mut rng =
+                        world.env.draws.stream("blackout", world.env.hosts.identity(host), 0);
+                    world.power_loss(host, &mut rng, None, None);
                 }
                 FinalFault::Crash => {
                     world.crash(host);
@@ -321,7 +322,7 @@ impl Engine {
                 FinalFault::None => {}
             }
         }
-        world.schedule(until, Due::Phase);
+        world.env.scheduler.schedule(until, EngineEvent::Phase);
     }
 
     /// Ends a run that went through all of its phases.
@@ -353,31 +354,32 @@ impl Engine {
         let until = now + self.setup.settle_ns;
         self.stage = Stage::Return { until };
         let mut world = self.shared.world();
-        for host in 0..world.nodes {
+        for host in world.env.hosts.nodes() {
             world.boot(host);
         }
-        world.schedule(now + ASK_EVERY_NS, Due::Phase);
+        world.env.scheduler.schedule(now + ASK_EVERY_NS, EngineEvent::Phase);
     }
 
     fn wait_for_return(&mut self, now: Time, until: Time) {
         let up = {
             let world = self.shared.world();
-            world.hosts[..world.nodes].iter().all(|h| h.live || h.refused)
+            let hosts = &world.env.hosts;
+            hosts.nodes().all(|host| hosts[host].is_live() || hosts[host].has_refused())
         };
         if now < until && !(up && self.awaited().is_empty()) {
-            self.shared.world().schedule(now + ASK_EVERY_NS, Due::Phase);
+            self.shared.world().env.scheduler.schedule(now + ASK_EVERY_NS, EngineEvent::Phase);
             return;
         }
         for (check, what) in self.awaited() {
             self.liveness(check, format!("after the blackout: {what}"));
         }
         let overdue = self.is_away();
-        self.shared.world().overdue = overdue;
+        self.shared.world().progress.begin_read_back(overdue);
         let retries = self.setup.loads.iter().map(|(load, _)| load.read_back_timeout()).max();
         let retries_ns = host::unit::nanos(retries.unwrap_or_default());
         let until = now + retries_ns + self.setup.settle_ns.max(self.setup.duration_ns);
         self.enter(Stage::ReadBack { until }, "read_back_begins");
-        self.shared.world().schedule(until, Due::Phase);
+        self.shared.world().env.scheduler.schedule(until, EngineEvent::Phase);
         let all = (0..self.setup.loads.len()).collect();
         self.start_clients(all, |load, client| load.read_back(client));
     }

@@ -2,7 +2,6 @@
 //! deadlock unless a task waits for one of madsim's timers, which cannot be inspected while the run
 //! goes on. So the engine records the stall and continues, and the executor decides after the run.
 
-use super::Report;
 use crate::history::History;
 use crate::outcome::{Class, Violation};
 use crate::world::World;
@@ -24,9 +23,9 @@ impl Stall {
         Stall { violation, position: history.violations.len(), earlier }
     }
 
-    /// Makes the deadlock the run's failure, unless one came before it.
-    pub(crate) fn confirm_as_deadlock(self, report: &mut Report, history: &mut History) {
-        report.class = self.earlier.or(Some(Class::Deadlock));
+    /// Records the deadlock. Returns the class of the run's failure, which is that of an earlier one if any.
+    pub(crate) fn confirm_as_deadlock(self, history: &mut History) -> Class {
         history.violations.insert(self.position, self.violation);
+        self.earlier.unwrap_or(Class::Deadlock)
     }
 }

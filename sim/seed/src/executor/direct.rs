@@ -9,9 +9,10 @@ use std::task::Poll;
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 
-use super::{MadsimClock, turn};
+use super::turn::turn;
 use crate::Time;
 use crate::engine::{Engine, Report};
+use crate::madsim_clock::MadsimClock;
 use crate::ready::{READY, Ready, Runner};
 use crate::shared::Shared;
 
@@ -57,15 +58,16 @@ async fn take_turns(shared: Shared, mut engine: Engine) -> Exit {
         let (mut now, lifecycle_changed) = {
             let mut world = shared.world();
             let now = world.now().saturating_add(turn_ns);
-            world.pass_to(now);
-            (now, std::mem::take(&mut world.lifecycle_changed))
+            world.env.scheduler.advance_to(now);
+            (now, world.env.hosts.take_changed())
         };
         // The engine runs node code only when it drops tasks.
         if (runner != Runner::ENGINE || lifecycle_changed) && metrics.num_tasks() > 1 {
             return Exit::Spawned(Spawned { engine: Box::new(engine), clock, by: runner });
         }
         while READY.with_borrow(Ready::is_empty) {
-            let alarm = shared.world().alarm().expect("the phases of a run have ends");
+            let alarm =
+                shared.world().env.scheduler.next_alarm().expect("the phases of a run have ends");
             if alarm - now <= slack {
                 now = alarm.saturating_add(AFTER_ALARM_NS);
             } else {
@@ -73,7 +75,7 @@ async fn take_turns(shared: Shared, mut engine: Engine) -> Exit {
                 madsim_now = clock.now();
                 now = now.max(madsim_now);
             }
-            shared.world().pass_to(now);
+            shared.world().env.scheduler.advance_to(now);
         }
         runner = READY.with_borrow_mut(Ready::pick);
         if runner != Runner::ENGINE || now - madsim_now > slack {

@@ -17,25 +17,19 @@ use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::task::NodeId;
 
 use super::direct::Spawned;
-use super::{MadsimClock, create_node, turn, unsupported};
+use super::nodes::{create_node, disable_net_and_fs, kill_tasks};
+use super::turn::turn;
 use crate::Time;
 use crate::engine::{Engine, Report};
+use crate::madsim_clock::MadsimClock;
 use crate::panics::{Panic, contain_madsim_tasks, uncontained};
 use crate::ready::{READY, Ready, Runner};
 use crate::shared::Shared;
-use crate::world::{Due, World};
+use crate::world::{EngineEvent, World};
 
 mod spin;
 
 use spin::SpinDetector;
-
-/// Kills the tasks of a madsim node and leaves the node usable.
-pub(super) fn kill_tasks(handle: &Handle, node: NodeId) {
-    // madsim would drop paused tasks under a lock that their `Drop` may need.
-    handle.resume(node);
-    // Unlike `kill`, this does not consult madsim's network, which does not know the node.
-    handle.restart(node);
-}
 
 /// Runs to the end. `first` is the paused node of direct mode. Returns the report and all nodes, paused.
 pub(super) fn run(
@@ -44,11 +38,11 @@ pub(super) fn run(
     shared: Shared,
     spawned: Spawned,
 ) -> (Box<Report>, Vec<NodeId>) {
-    let hosts = shared.world().hosts.len();
+    let hosts = shared.world().env.hosts.len();
     let mut ids: Vec<NodeId> = (0..=hosts).map(|_| create_node(runtime).id()).collect();
-    let owner = spawned.by.task().map_or(hosts, |id| shared.world().tasks[id as usize].host);
+    let owner = spawned.by.task().map_or(hosts, |id| shared.world().env.scheduler.task(id).host());
     ids.insert(owner, first.id());
-    unsupported::disable_net_and_fs(runtime, shared);
+    disable_net_and_fs(runtime, shared);
     runtime.handle().resume(first.id());
     let dispatcher = Dispatcher::start(runtime.handle(), shared, spawned, &ids);
     loop {
@@ -71,21 +65,15 @@ pub(super) fn run(
 fn panicked(world: &mut World, ids: &[NodeId], Panic { text, node }: Panic) {
     let now = world.now();
     match ids.iter().position(|id| Some(*id) == node) {
-        Some(host) if host < world.hosts.len() => {
-            let boot = world.hosts[host].boot;
-            world.schedule(now, Due::Panicked { host, boot, text });
+        Some(host) if host < world.env.hosts.len() => {
+            let boot = world.env.hosts[host].boot();
+            world.env.scheduler.schedule(now, EngineEvent::Panicked { host, boot, text });
         }
         _ => {
-            world.panic = Some(format!("a madsim task that belongs to no host: {text}"));
-            world.schedule(now, Due::Phase);
+            world.env.status.set_panic(format!("a madsim task that belongs to no host: {text}"));
+            world.env.scheduler.wake_engine();
         }
     }
-}
-
-/// A number that changes when the madsim tasks of a host have to die: at a node's next boot, and when the
-/// clients are stopped.
-fn life_of(world: &World, host: usize) -> u32 {
-    if host < world.nodes { world.hosts[host].boot } else { world.client_rounds }
 }
 
 /// A madsim node and what madsim has been told about it.
@@ -93,7 +81,7 @@ struct Node {
     id: NodeId,
     /// `None` until the worker's first poll.
     worker: Option<Waker>,
-    /// The [`life_of`] the host that the node's tasks belong to; `None` while the host is down.
+    /// The generation of the host that the node's tasks belong to; `None` while the host is down.
     life: Option<u32>,
     paused: bool,
 }
@@ -127,8 +115,8 @@ impl Dispatcher {
         let node = |id: &NodeId| Node { id: *id, worker: None, life: None, paused: false };
         let mut nodes: Vec<Node> = ids.iter().map(node).collect();
         let world = shared.world();
-        for (host, node) in nodes.iter_mut().enumerate().take(world.hosts.len()) {
-            node.life = Some(life_of(&world, host));
+        for (host, node) in nodes.iter_mut().enumerate().take(world.env.hosts.len()) {
+            node.life = Some(world.env.hosts.generation(host));
         }
         drop(world);
         let dispatcher = Arc::new_cyclic(|this| {
@@ -150,9 +138,9 @@ impl Dispatcher {
             let mut this = dispatcher.lock().expect("not shared yet");
             (0..ids.len()).for_each(|node| this.spawn_worker(node));
             // The turn that spawned may also have stopped its host.
-            shared.world().lifecycle_changed = true;
+            shared.world().env.hosts.mark_changed();
             this.mirror_hosts();
-            shared.world().madsim_clock = Some(this.clock.clone());
+            shared.world().env.scheduler.follow_madsim(Some(this.clock.clone()));
         }
         dispatcher
     }
@@ -183,7 +171,7 @@ impl Dispatcher {
         let shared = self.shared;
         READY.with_borrow_mut(Ready::forget_executor);
         // Borrowing the world brings it up to madsim's time. During the turn time stands still.
-        let clock = shared.world().madsim_clock.take();
+        let clock = shared.world().env.scheduler.follow_madsim(None);
         self.mirror_hosts();
         if let Some(runner) = self.next.filter(|runner| self.node_of(*runner) == node) {
             self.next = None;
@@ -196,7 +184,7 @@ impl Dispatcher {
             self.detect_spinning();
         }
         self.dispatch();
-        shared.world().madsim_clock = clock;
+        shared.world().env.scheduler.follow_madsim(clock);
         if let Some(timekeeper) = &self.nodes[self.timekeeper_node()].worker {
             READY.with_borrow_mut(|ready| ready.notify_executor(timekeeper));
         }
@@ -217,7 +205,7 @@ impl Dispatcher {
         while self.timers.first().is_some_and(|at| *at <= world.now()) {
             self.timers.pop_first();
         }
-        let alarm = world.alarm().expect("the phases of a run have ends");
+        let alarm = world.env.scheduler.next_alarm().expect("the phases of a run have ends");
         if self.timers.insert(alarm) {
             self.clock.wake_at(alarm, worker);
         }
@@ -227,19 +215,24 @@ impl Dispatcher {
     fn node_of(&self, runner: Runner) -> usize {
         let Some(id) = runner.task() else { return self.engine_node() };
         let world = self.shared.world();
-        let task = &world.tasks[id as usize];
-        if task.done || self.nodes[task.host].paused { self.engine_node() } else { task.host }
+        let task = world.env.scheduler.task(id);
+        if task.is_done() || self.nodes[task.host()].paused {
+            self.engine_node()
+        } else {
+            task.host()
+        }
     }
 
     /// Kills, pauses and resumes madsim nodes to match their hosts.
     fn mirror_hosts(&mut self) {
-        if !std::mem::take(&mut self.shared.world().lifecycle_changed) {
+        if !self.shared.world().env.hosts.take_changed() {
             return;
         }
         for number in 0..self.engine_node() {
             let world = self.shared.world();
-            let life = world.hosts[number].live.then(|| life_of(&world, number));
-            let paused = world.hosts[number].stands_still();
+            let life =
+                world.env.hosts[number].is_live().then(|| world.env.hosts.generation(number));
+            let paused = world.env.hosts[number].is_stopped();
             drop(world);
             if self.nodes[number].life.is_some() && self.nodes[number].life != life {
                 self.restart(number);
@@ -268,8 +261,10 @@ impl Dispatcher {
         let mut world = self.shared.world();
         let now = world.now();
         if let Some(text) = self.spin.probe(now, timekeeper, &self.handle) {
-            world.livelock.get_or_insert(text);
-            world.schedule(now, Due::Phase);
+            if !world.env.status.has_livelock() {
+                world.env.status.set_livelock(text);
+            }
+            world.env.scheduler.wake_engine();
         }
     }
 

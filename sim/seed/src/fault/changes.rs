@@ -2,15 +2,16 @@
 //! force from the next boot on and stay, also after the heal; nothing takes them back.
 //! Left out: settings that a running process reads again.
 
+use std::collections::BTreeMap;
+
 use host::settings::Setting;
 use host::text::quoted;
 
-use super::Control;
-use crate::registry::Params;
+use super::control::Control;
 
 /// `KEY=VALUE KEY=VALUE`, quoted as a shell has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Changes(pub Params);
+pub struct Changes(pub BTreeMap<String, String>);
 
 impl Setting for Changes {
     const KIND: &'static str = "settings of the node";
@@ -40,6 +41,6 @@ impl Changes {
 impl Control<'_> {
     /// The host's node has these settings from its next boot on.
     pub fn change(&mut self, host: usize, changes: &Changes) {
-        self.world.hosts[host].changes.extend(changes.0.clone());
+        self.world.env.hosts[host].change_settings(changes.0.clone());
     }
 }

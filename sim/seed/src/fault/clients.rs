@@ -4,25 +4,25 @@
 
 use host::unit::Ratio;
 
-use super::Control;
+use super::control::Control;
 use crate::world::Urge;
 
 impl Control<'_> {
     /// A share of the clients' hosts, each by its own draw.
     pub fn some_clients(&mut self, share: Ratio) -> Vec<usize> {
-        let clients = self.world.nodes..self.world.hosts.len();
+        let clients = self.world.env.hosts.clients();
         clients.filter(|_| self.own.chance(share.0)).collect()
     }
 
     /// The client on this host is urged to that from now on.
     pub fn urge(&mut self, host: usize, urge: Urge) {
-        self.world.hosts[host].strain.urges.put(self.line, urge);
+        self.world.env.faults.urge(host, self.line, urge);
     }
 
     /// No client is urged by this line any more.
     pub fn calm(&mut self) {
-        for host in &mut self.world.hosts[self.world.nodes..] {
-            host.strain.urges.take(self.line);
+        for host in self.world.env.hosts.clients() {
+            self.world.env.faults.end_urge(host, self.line);
         }
     }
 }

@@ -2,34 +2,45 @@
 //! Each act is put under the plan's line that asked for it, and its end takes back that line's own and no
 //! other; the laws are `model::disk`, `model::files` and `model::share`.
 
-use host::Rng;
 use host::unit::Size;
 
-use super::Control;
+use super::control::Control;
 use crate::model::latent::{Cause, Counts};
 use crate::model::tolerance::Budget;
 
 pub use crate::model::latent::Shows;
 pub use crate::world::Trouble;
 
-acts! {
+impl Control<'_> {
     /// The device that serves the host makes no progress. On a shared device all its hosts stall.
-    fn stall_disk(host);
+    pub fn stall_disk(&mut self, host: usize) {
+        self.world.storage.device_mut(host).stall(&mut self.world.env, host, self.line);
+    }
+
     /// The device that serves the host works at a `factor`-th of its speed; where several say so, the
     /// slowest counts.
-    fn slow_disk(host; factor: u64);
-    /// Undoes what this line did with `slow_disk`.
-    fn unslow_disk(host);
-    /// The host's disk has room for so many more bytes and no more.
-    fn fill_disk(host; leaves: Size);
-    /// Undoes what this line did with `fill_disk`.
-    fn unfill_disk(host);
-}
+    pub fn slow_disk(&mut self, host: usize, factor: u64) {
+        self.world.storage.set_slowdown(&mut self.world.env, host, self.line, Some(factor));
+    }
 
-impl Control<'_> {
+    /// Undoes what this line did with `slow_disk`.
+    pub fn unslow_disk(&mut self, host: usize) {
+        self.world.storage.set_slowdown(&mut self.world.env, host, self.line, None);
+    }
+
+    /// The host's disk has room for so many more bytes and no more.
+    pub fn fill_disk(&mut self, host: usize, leaves: Size) {
+        self.world.storage.disk_mut(host).fill(self.line, leaves);
+    }
+
+    /// Undoes what this line did with `fill_disk`.
+    pub fn unfill_disk(&mut self, host: usize) {
+        self.world.storage.disk_mut(host).unfill(self.line);
+    }
+
     /// It works again.
     pub fn unstall_disk(&mut self, host: usize) {
-        self.world.unstall_disk(host);
+        self.world.storage.unstall(&mut self.world.env, host);
     }
 
     /// From now on this befalls the host's operations on files whose names begin with `under`. Where it
@@ -38,49 +49,33 @@ impl Control<'_> {
         if what.forgets() && !self.admits(host, Budget::Forgets) {
             return false;
         }
-        self.world.astray(host, self.line, self.key, under, what);
+        self.world.storage.disk_mut(host).begin_io_fault(
+            &self.world.env,
+            self.line,
+            self.key,
+            under,
+            what,
+        );
         true
     }
 
     /// Undoes what this line did with `io`.
     pub fn no_io(&mut self, host: usize) {
-        self.world.unastray(host, self.line);
+        self.world.storage.disk_mut(host).end_io_fault(self.line);
     }
 
     /// Durable bytes of the host's files under a prefix go bad, in so many places; returns in how many,
     /// none if `[tolerates]` spares the host or if it has nothing that may be hit.
     pub fn damage(&mut self, host: usize, under: &str, places: u64, how: Damage) -> u64 {
-        let files = &self.world.hosts[host].files;
-        let sound = |name: String| {
-            let len = files.sound_len(&name, how.spares_end) / SECTOR;
-            Some((files.find(&name).filter(|_| len > 0)?, len))
-        };
-        let found: Vec<(u64, u64)> = files.list(under).into_iter().filter_map(sound).collect();
-        let total: u64 = found.iter().map(|(_, sectors)| sectors).sum();
-        if total == 0 || !self.admits(host, Budget::Damages) {
+        let sectors = self.world.storage.disk(host).corruptible(under, how.spares_end);
+        if sectors.is_empty() || !self.admits(host, Budget::Damages) {
             return 0;
         }
-        let mut rng = self.stream("damage", host);
+        let env = &mut self.world.env;
+        let mut rng = env.draws.stream("damage", self.key, env.hosts.identity(host));
         let cause = Cause { line: self.line, shows: how.shows, counts: Counts::Damaged };
-        for _ in 0..places {
-            let mut at = rng.below(total);
-            let seed = rng.bits();
-            let hit = found.iter().find(|(_, sectors)| {
-                let here = at < *sectors;
-                at -= if here { 0 } else { *sectors };
-                here
-            });
-            let file = hit.expect("a sector of the total belongs to a file").0;
-            let range = (at * SECTOR, SECTOR);
-            let files = &mut self.world.hosts[host].files;
-            if how.unreadable {
-                files.spoil(file, range, cause);
-            } else {
-                files.rot(file, range, seed, cause);
-            }
-            self.world.note("damage", file, at);
-        }
-        self.world.take_toll(host);
+        let disk = self.world.storage.disk_mut(host);
+        disk.corrupt(env, &sectors, places, how.unreadable, cause, &mut rng);
         places
     }
 
@@ -90,17 +85,18 @@ impl Control<'_> {
         if !self.admits(host, Budget::Forgets) {
             return false;
         }
-        self.world.hosts[host].downs.put(self.line, ());
-        let machine = &self.world.hosts[host];
-        let struck = machine.live || machine.files.used() > 0;
-        self.world.wipe(host, self.line);
+        self.world.env.hosts[host].keep_down(self.line);
+        let has_files = self.world.storage.disk(host).files().used() > 0;
+        let struck = self.world.env.hosts[host].is_live() || has_files;
+        self.world.replace_disk(host, None);
+        self.world.storage.disk_mut(host).begin_wipe(self.line);
         self.effect(u64::from(struck));
         true
     }
 
     /// Starts the host that this line wiped.
     pub fn unwipe(&mut self, host: usize) {
-        if self.world.unwipe(host, self.line) {
+        if self.world.storage.disk_mut(host).end_wipe(self.line) {
             self.boot(host);
         }
     }
@@ -109,16 +105,17 @@ impl Control<'_> {
     pub fn copy_disk(&mut self, host: usize) -> bool {
         let admitted = self.admits(host, Budget::Forgets);
         if admitted {
-            self.world.copy_disk(host, self.line);
+            self.world.storage.disk_mut(host).back_up(self.line);
         }
         admitted
     }
 
     /// The host loses power and comes back with the disk that this line copied, if it did.
     pub fn restore_disk(&mut self, host: usize) {
-        if self.world.restore_disk(host, self.line) {
+        if let Some(files) = self.world.storage.disk_mut(host).take_backup(self.line) {
+            self.world.replace_disk(host, Some(files));
             self.effect(1);
-            if self.world.hosts[host].downs.is_empty() {
+            if !self.world.env.hosts[host].is_kept_down() {
                 self.world.boot(host);
             }
         }
@@ -127,25 +124,9 @@ impl Control<'_> {
     /// Whether `[tolerates]` has room for this host. That it was spared is written down: a fault that did
     /// nothing has to say why.
     fn admits(&mut self, host: usize, budget: Budget) -> bool {
-        let tolerance = &mut self.world.tolerance;
-        let admitted = match budget {
-            Budget::Damages => tolerance.admits_damage(host),
-            Budget::Forgets => tolerance.admits_forgetting(host),
-        };
-        if !admitted {
-            self.world.spared.push((self.line, host, budget));
-        }
-        admitted
-    }
-
-    /// Draws of this line for one host, the same in a replay.
-    fn stream(&self, name: &str, host: usize) -> Rng {
-        self.world.draws.stream(name, self.key, self.world.identity(host))
+        self.world.env.faults.admit(self.line, host, budget)
     }
 }
-
-/// Damage goes by sectors of this size, in bytes.
-const SECTOR: u64 = 512;
 
 /// How durable bytes go bad.
 #[derive(Clone, Copy, Debug)]

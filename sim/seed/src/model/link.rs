@@ -11,7 +11,7 @@
 //! costs the same two draws whatever the loss rate: raising the loss shifts no other draw.
 //!
 //! Left out on purpose: congestion windows, fast retransmit, bandwidth used up by retransmissions,
-//! shared switches; what faults do to single frames is in `world/strain/frames`. Source: RFC 6298 for the
+//! shared switches; what faults do to single frames is in `world/network/message_faults`. Source: RFC 6298 for the
 //! timeouts.
 
 use host::unit::{Quantiles, Rate, Ratio};

@@ -23,7 +23,7 @@ pub(super) fn tally(plan: &Plan, report: &Report, world: &World) -> Vec<FaultTal
         out[i].drawn += 1;
         out[i].fired +=
             report.fired.iter().filter(|(l, f)| *l == line && !f.hosts.is_empty()).count() as u64;
-        out[i].effects += world.effects[line];
+        out[i].effects += world.env.faults.effects(line);
     }
     out
 }
@@ -32,7 +32,7 @@ pub(super) fn tally(plan: &Plan, report: &Report, world: &World) -> Vec<FaultTal
 /// Only drawn lines do, and a plan has those or exact ones.
 pub(super) fn with_strikes(mut plan: Plan, world: &World) -> Plan {
     let strike = |s: &Strike| plan.drawn[s.of].strike(s.nth, s.after);
-    let strikes: Vec<_> = world.strikes.made.iter().map(strike).collect();
+    let strikes: Vec<_> = world.env.faults.strikes().iter().map(strike).collect();
     plan.drawn.extend(strikes);
     plan
 }
@@ -40,7 +40,7 @@ pub(super) fn with_strikes(mut plan: Plan, world: &World) -> Plan {
 /// The kind of each line of the plan, by its number. One that has become others is left out.
 fn kinds<'a>(plan: &'a Plan, world: &World) -> impl Iterator<Item = (usize, &'a String)> {
     let kinds = plan.drawn.iter().map(|d| &d.kind).chain(plan.exact.iter().map(|f| &f.kind));
-    kinds.enumerate().filter(|(line, _)| !world.strikes.has(*line))
+    kinds.enumerate().filter(|(line, _)| !world.env.faults.has_struck(*line))
 }
 
 /// The lines that did nothing. Of a run that is a branch, `branched` says so.
@@ -49,7 +49,7 @@ pub(super) fn idle(
     branched: bool,
     (world, history, report): (&World, &History, &Report),
 ) -> Vec<Idle> {
-    let idle = kinds(plan, world).filter(|(line, _)| world.effects[*line] == 0);
+    let idle = kinds(plan, world).filter(|(line, _)| world.env.faults.effects(*line) == 0);
     let one = |(line, kind): (usize, &String)| {
         let fired = report.fired.iter().position(|(l, _)| *l == line);
         let (hosts, (why, text)) = match fired.map(|at| &report.fired[at].1) {
@@ -58,7 +58,7 @@ pub(super) fn idle(
                 (fired.hosts.clone(), in_vain(line, fired, on, world, report))
             }
             None => {
-                let waiting = history.triggers.iter().chain(world.moments.waiting());
+                let waiting = history.triggers.iter().chain(world.env.faults.awaiting_moments());
                 let waiting = waiting.filter(|trigger: &&Trigger| trigger.left > 0);
                 let left = waiting.into_iter().find(|t| t.line == line).map(|t| t.left);
                 (
@@ -81,17 +81,16 @@ fn in_vain(
     report: &Report,
 ) -> (Why, String) {
     let hosts = fired.hosts.join(", ");
-    let spared = world.spared.iter().filter(|(l, ..)| *l == line);
-    let spared: Vec<_> = spared.map(|(_, host, budget)| (host, budget)).collect();
+    let spared: Vec<_> = world.env.faults.spared_by(line).collect();
     if fired.hosts.is_empty() {
         let on = on.map_or("the plan".to_string(), |on| format!("`{on}`"));
         (Why::Nobody, format!("{on} meant nobody then"))
     } else if let Some((_, budget)) = spared.first() {
         let mut names: Vec<&str> =
-            spared.iter().map(|(host, _)| world.hosts[**host].name.as_str()).collect();
+            spared.iter().map(|(host, _)| world.env.hosts[*host].name()).collect();
         names.dedup();
         let names = names.join(", ");
-        let budget = world.tolerance.show(**budget);
+        let budget = world.env.faults.tolerance().show(*budget);
         (Why::Spared, format!("[tolerates] spares {names} ({budget})"))
     } else if report.down.contains(&line) {
         let were = if fired.hosts.len() == 1 { "was" } else { "were" };
@@ -121,7 +120,7 @@ fn unfired(unheard: Option<String>, branched: bool, world: &World) -> (Why, Stri
     match unheard {
         _ if branched => (Why::Branched, "it was due outside of its branch".to_string()),
         Some(what) => (Why::NoEvent, what),
-        None if world.instants.healed.is_some() => {
+        None if world.progress.instants().healed.is_some() => {
             (Why::Late, "the load ended before it was due".to_string())
         }
         None => (Why::Late, "the run ended before it was due".to_string()),

@@ -2,7 +2,9 @@
 //! checks and loads have evidence that something was tested; otherwise it is `vacuous` or `unknown`, and
 //! [`Outcome::undecided`] says why.
 
-use super::{Options, ledger, show, tax};
+use super::ledger;
+use super::measures::{show, tax};
+use super::options::Options;
 use crate::check::{Instants, Measure, Property, Unit, View};
 use crate::engine::Report;
 use crate::evidence::{Evidence, MistakeKind};
@@ -23,7 +25,7 @@ pub(super) fn judge(
 ) -> Result<Examined, String> {
     let virtual_ns = world.now();
     let branched = options.branch.is_some() && options.plan.is_none();
-    let Instants { load_began, load_ended, .. } = world.instants;
+    let Instants { load_began, load_ended, .. } = world.progress.instants();
     let load_ns =
         load_began.map_or(0, |began| load_ended.unwrap_or(virtual_ns).saturating_sub(began));
     let mut undecided = history.conclude(&world);
@@ -42,24 +44,26 @@ pub(super) fn judge(
         (None, None) if shown.iter().all(|s| s.holds) => Verdict::Shown,
         (None, None) => Verdict::NotShown,
     };
-    let seen = world.moments.seen();
-    let moments = seen.map(|(at, host, word)| (at, world.hosts[host].name.clone(), word)).collect();
+    let seen = world.env.faults.recorded_moments();
+    let moments =
+        seen.map(|(at, host, word)| (at, world.env.hosts[host].name().to_string(), word)).collect();
     let sometimes = history.watches.iter().filter(|w| w.claim == Property::Sometimes);
     let sometimes = sometimes.map(|w| (w.word.clone(), w.check.count())).collect();
+    let polls = world.env.stats.totals().polls;
     let outcome = Outcome {
         scenario: scenario.name.clone(),
         seed: options.seed,
         verdict,
         min_acks,
         class,
-        digest: world.digest.hex(),
-        checkpoints: world.digest.checkpoints().to_vec(),
+        digest: world.env.digest.hex(),
+        checkpoints: world.env.digest.checkpoints().to_vec(),
         canary,
         virtual_ns,
         load_ns,
-        events: world.digest.entries(),
-        polls: world.polls,
-        poll_tax_ppm: tax(world.polls, virtual_ns),
+        events: world.env.digest.entries(),
+        polls,
+        poll_tax_ppm: tax(polls, virtual_ns),
         measures,
         sometimes,
         faults: ledger::tally(&plan, &report, &world),
@@ -72,11 +76,11 @@ pub(super) fn judge(
         violations: history.violations(),
         asked: history.asked,
         undecided,
-        charged: world.charged.into_iter().collect(),
+        charged: world.env.stats.priced_work(),
         trace: history.trace,
         moments,
         reached_at: history.reached_at,
-        entries: world.digest.take_entries(),
+        entries: world.env.digest.take_entries(),
         sight: report.sight,
     };
     Ok(Examined { outcome, evidence })
@@ -156,12 +160,13 @@ fn measured(world: &World, history: &History) -> Vec<Measure> {
     for excused in history.watches.iter().filter_map(|w| w.check.excused()) {
         measures.push(Measure { name: excused.name, value: excused.count, unit: Unit::Count });
     }
+    let totals = world.env.stats.totals();
     for (name, value, unit) in [
-        ("frames", world.frames, Unit::Count),
-        ("frame_bytes", world.frame_bytes, Unit::Bytes),
-        ("device_syncs", world.device_syncs, Unit::Count),
-        ("nodes_excused", world.nodes_excused, Unit::Count),
-        ("nodes_refused", world.nodes_refused, Unit::Count),
+        ("frames", totals.packets, Unit::Count),
+        ("frame_bytes", totals.packet_bytes, Unit::Bytes),
+        ("device_syncs", totals.fsyncs, Unit::Count),
+        ("nodes_excused", totals.nodes_excused, Unit::Count),
+        ("nodes_refused", totals.nodes_refused, Unit::Count),
     ] {
         measures.push(Measure { name, value, unit });
     }

@@ -61,7 +61,7 @@ impl Bench for SimBench {
     }
 
     fn ask_stop(&self, name: &str) {
-        act(|world| world.ask_stop(Self::number(name), 0));
+        act(|world| world.env.request_stop(Self::number(name), 0));
     }
 }
 
@@ -74,9 +74,13 @@ impl Way for SimWay {
     }
 
     fn cut(&self, cut: bool) {
-        let shared = *madsim::plugin::simulator::<Plugin>().shared;
-        let link = &mut shared.world().links.links[1];
-        if cut { link.cut() } else { link.heal() }
+        act(|w| {
+            if cut {
+                w.network.cut(&mut w.env, (0, 1), 0)
+            } else {
+                w.network.heal(&mut w.env, (0, 1), 0)
+            }
+        });
     }
 }
 
@@ -88,7 +92,12 @@ fn check(case: &'static Case, seed: u64) -> Result<(), String> {
         let hosts = hosts.clone();
         let told = told.clone();
         async move {
-            madsim::plugin::simulator::<Plugin>().shared.world().tolerates_panics = true;
+            madsim::plugin::simulator::<Plugin>()
+                .shared
+                .world()
+                .env
+                .status
+                .tolerate_node_failures();
             let first = host.name() == "n1" && !hosts.lock().unwrap().contains_key("n1");
             hosts.lock().unwrap().insert(host.name().to_string(), host.clone());
             if first {

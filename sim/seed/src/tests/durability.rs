@@ -15,8 +15,8 @@ const UNSYNCED: u64 = 6_000;
 fn reboot(power: bool) {
     act(|world| {
         if power {
-            let mut rng = world.draws.stream("test", 0, 0);
-            world.power_loss(0, &mut rng, None);
+            let mut rng = world.env.draws.stream("test", 0, 0);
+            world.power_loss(0, &mut rng, None, None);
         } else {
             world.crash(0);
         }

@@ -106,7 +106,7 @@ impl Drop for SpawnOnDrop {
 fn tasks_die_with_their_host_even_if_it_is_paused() {
     for (seed, paused) in (0..8).map(|seed| (seed, seed % 2 == 0)) {
         let ticks = told(("1s", 2, seed, ""), move |host, told| async move {
-            let boot = act(|world| world.hosts[1].boot);
+            let boot = act(|world| world.env.hosts[1].boot());
             if host.name() == "n2" {
                 let in_task = SpawnOnDrop(told.clone());
                 let _in_root = SpawnOnDrop(told.clone());

@@ -24,7 +24,7 @@ use crate::run::{Options, leak, run};
 use crate::scenario::Scenario;
 use crate::shared::Plugin;
 use crate::workload::{Client, ClientFuture, Load, Workload};
-use crate::world::{Due, World};
+use crate::world::World;
 
 /// A load of one client that does nothing but end, or never ends.
 #[derive(Clone, Copy)]
@@ -136,8 +136,7 @@ fn act<T>(act: impl FnOnce(&mut World) -> T) -> T {
     let shared = *madsim::plugin::simulator::<Plugin>().shared;
     let mut world = shared.world();
     let done = act(&mut world);
-    let now = world.now();
-    world.schedule(now, Due::Phase);
+    world.env.scheduler.wake_engine();
     done
 }
 

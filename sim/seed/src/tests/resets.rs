@@ -13,7 +13,13 @@ const TALK: Class = Class("talk");
 
 /// Cuts or heals the way from the second host to the first.
 fn way_back(whole: bool) {
-    act(|world| if whole { world.heal(1, 0, 0) } else { world.cut(1, 0, 0) });
+    act(|w| {
+        if whole {
+            w.network.heal(&mut w.env, (1, 0), 0)
+        } else {
+            w.network.cut(&mut w.env, (1, 0), 0)
+        }
+    });
 }
 
 async fn listen(host: &Host, at: &Addr) -> std::io::Result<()> {

@@ -7,14 +7,14 @@ use host::unit::{Rate, Ratio, Size};
 use proptest::prelude::*;
 
 use super::told;
-use crate::Time;
+use crate::fault::Control;
 use crate::shared::Plugin;
-use crate::workload::Urge;
-use crate::world::{Slow, Steal, Trick, What, World};
+use crate::workload::{Urge, Urges};
+use crate::world::World;
 
 /// Faults at work under a line of the plan: what each is drawn from, how it begins, and how it ends.
 macro_rules! acts {
-    (|$world:ident, $line:ident| $(
+    (|$control:ident| $(
         $name:ident $(($value:ident: $kind:ty = $drawn:expr))? => $begin:expr, $end:expr;
     )*) => {
         #[derive(Clone, Copy, Debug)]
@@ -23,11 +23,13 @@ macro_rules! acts {
         }
 
         impl Act {
-            fn begin(self, $world: &mut World, $line: usize) {
+            fn begin(self, world: &mut World, line: usize) {
+                let mut $control = Control::new(world, line, line as u64, 0);
                 match self { $( Act::$name $(($value))? => { $begin; } )* }
             }
 
-            fn end(self, $world: &mut World, $line: usize) {
+            fn end(self, world: &mut World, line: usize) {
+                let mut $control = Control::new(world, line, line as u64, 0);
                 match self { $( Act::$name { .. } => { $end; } )* }
             }
         }
@@ -40,55 +42,44 @@ macro_rules! acts {
     (@drawn $name:ident $drawn:expr) => { ($drawn).prop_map(Act::$name) };
 }
 
-acts! { |world, line|
+acts! { |control|
     SlowLink(slow: (u64, u64) = (0u64..1_000_000, 0u64..3_000_000_000)) =>
-        world.slow_link(0, 1, line, Slow { adds_ns: slow.0, bandwidth: Rate(slow.1) }),
-        world.unslow_link(0, 1, line);
+        control.slow_link(0, 1, slow.0, Rate(slow.1)), control.unslow_link(0, 1);
     Loss(ppm: u32 = 0u32..=1_000_000) =>
-        world.lose_frames(0, 1, line, (Ratio(ppm), Time::MAX)), world.keep_frames(0, 1, line);
-    Cut => world.cut(0, 1, line), world.heal(0, 1, line);
-    Hold => world.hold_link(0, 1, line), world.release_link(0, 1, line);
-    Forget => world.forget_connections(0, 1, line), world.know_connections(0, 1, line);
+        control.lose_frames(0, 1, Ratio(ppm)), control.keep_frames(0, 1);
+    Cut => control.cut(0, 1), control.heal(0, 1);
+    Hold => control.hold_link(0, 1), control.release_link(0, 1);
+    Forget => control.forget_connections(0, 1), control.know_connections(0, 1);
     Duplicate(ppm: u32 = 0u32..=1_000_000) =>
-        world.put_trick(0, 1, Trick {
-            line,
-            key: 7,
-            what: What::Duplicate { share: Ratio(ppm), within_ns: 5 },
-        }),
-        world.spare_frames(0, 1, line);
+        control.duplicate_frames(0, 1, Ratio(ppm), 5), control.spare_frames(0, 1);
     SlowReader(rate: u64 = 0u64..1_000_000) =>
-        world.slow_reader(0, line, Rate(rate)), world.unslow_reader(0, line);
-    SlowDisk(factor: u64 = 2u64..2_000_000) =>
-        world.slow_disk(0, line, factor), world.unslow_disk(0, line);
+        control.slow_reader(0, Rate(rate)), control.unslow_reader(0);
+    SlowDisk(factor: u64 = 2u64..2_000_000) => control.slow_disk(0, factor), control.unslow_disk(0);
     FullDisk(leaves: u64 = 0u64..1_000_000) =>
-        world.fill_disk(0, line, Size(leaves)), world.unfill_disk(0, line);
+        control.fill_disk(0, Size(leaves)), control.unfill_disk(0);
     // Twelve of them add up to less than half, so that the node's sleeps end within the load.
-    Drift(ppm: i64 = -40_000i64..40_000) =>
-        world.drift_clock(0, line, ppm), world.undrift_clock(0, line);
-    Step(ns: i64 = -1i64 << 45..1 << 45) =>
-        world.step_clock(0, line, ns), world.unstep_clock(0, line);
-    Strobe(ns: i64 = -1i64 << 45..1 << 45) =>
-        world.strobe_clock(0, line, ns), world.unstep_clock(0, line);
+    Drift(ppm: i64 = -40_000i64..40_000) => control.drift_clock(0, ppm), control.undrift_clock(0);
+    Step(ns: i64 = -1i64 << 45..1 << 45) => control.step_clock(0, ns), control.unstep_clock(0);
+    Strobe(ns: i64 = -1i64 << 45..1 << 45) => control.strobe_clock(0, ns), control.unstep_clock(0);
     // On the other host, for the node of this one sleeps.
-    Stop => world.stop_clock(1, line), world.unstop_clock(1, line);
-    Sleep => world.stop_timers(1, line), world.start_timers(1, line);
-    Coarse(ns: u64 = 1u64..2_000_000) =>
-        world.coarsen_clock(0, line, ns), world.uncoarsen_clock(0, line);
-    Late(ns: u64 = 0u64..2_000_000) =>
-        world.delay_timers(0, line, ns), world.undelay_timers(0, line);
+    Stop => control.stop_clock(1), control.unstop_clock(1);
+    Sleep => control.stop_timers(1), control.start_timers(1);
+    Coarse(ns: u64 = 1u64..2_000_000) => control.coarsen_clock(0, ns), control.uncoarsen_clock(0);
+    Late(ns: u64 = 0u64..2_000_000) => control.delay_timers(0, ns), control.undelay_timers(0);
     Steal(ppm: u32 = 0u32..900_000) =>
-        world.steal_cores(0, line, Steal { share: Ratio(ppm), quantum_ns: 1_000, key: line as u64 }),
-        world.return_cores(0, line);
+        control.steal_cores(0, Ratio(ppm), 1_000), control.return_cores(0);
     Urge(ns: u64 = 1u64..1_000_000) =>
-        world.hosts[0].strain.urges.put(line, Urge::Hurry { within: Duration::from_nanos(ns) }),
-        world.hosts[0].strain.urges.take(line);
+        control.urge(CLIENT, Urge::Hurry { within: Duration::from_nanos(ns) }), control.calm();
 }
+
+/// The host of the only client, after the two nodes.
+const CLIENT: usize = 2;
 
 /// What the models are set to.
 #[derive(Debug, PartialEq)]
 struct Setting {
     link: (u64, Ratio, Option<Rate>),
-    /// Cut, held, somebody not heard; entries for single frames.
+    /// Cut, cut or held, somebody not heard; entries for single frames.
     silent: (bool, bool, bool, usize),
     reads_slowly: bool,
     speed: u32,
@@ -100,35 +91,35 @@ struct Setting {
     reads_finely: bool,
     cores: u32,
     timer: u64,
-    urged: bool,
+    urges: Urges,
 }
 
 fn setting(world: &mut World) -> Setting {
-    let timer = world.timer_late(0, 7);
-    let now = world.now();
-    let reads_finely = world.read_mono(0) == world.hosts[0].clock.mono(now);
-    let link = &world.links.links[world.links.index(0, 1)];
-    let host = &world.hosts[0];
-    let now = world.now();
+    let World { env, network, storage, cpus, clocks, .. } = world;
+    let now = env.now();
+    let timer = clocks[0].add_lateness(env, 7);
+    let link = network.link((0, 1));
+    let clock = clocks[0].model();
+    let other = clocks[1].model();
     Setting {
         link: (link.extra_latency_ns, link.loss_at(now), link.bandwidth),
         silent: (
-            world.links.is_cut(0, 1),
-            world.links.is_held(0, 1),
-            world.links.any_silent(),
-            world.links.tricky,
+            link.is_cut(),
+            network.is_silent((0, 1)),
+            network.any_node_is_unheard(env),
+            network.message_faults(),
         ),
-        reads_slowly: host.strain.reader_is_slow(),
-        speed: world.devices[host.device].share.speed(),
-        room: host.files.space_left(),
-        drift: host.clock.drift_ppm(),
-        wall_less_mono: host.clock.wall(now).0 - host.clock.mono(now).0,
-        other_goes: world.hosts[1].clock.mono(now + 1_000_000) > world.hosts[1].clock.mono(now),
-        other_sleeps: world.hosts[1].clock.is_asleep(),
-        reads_finely,
-        cores: host.cpu.speed(),
+        reads_slowly: network.reads_slowly(0),
+        speed: storage.device_mut(0).speed(),
+        room: storage.disk(0).files().space_left(),
+        drift: clock.drift_ppm(),
+        wall_less_mono: clock.wall(now).0 - clock.mono(now).0,
+        other_goes: other.mono(now + 1_000_000) > other.mono(now),
+        other_sleeps: other.is_asleep(),
+        reads_finely: clocks[0].read_mono(env) == clock.mono(now),
+        cores: cpus.speed(0),
         timer,
-        urged: !host.strain.urges.is_empty(),
+        urges: env.faults.follow_urges(CLIENT),
     }
 }
 
@@ -143,7 +134,7 @@ fn settings(acts: Vec<Act>, order: Vec<usize>) -> Vec<Setting> {
             if host.name() == "n1" {
                 let mut open: Vec<usize> = Vec::new();
                 let tell = || told.lock().unwrap().push(setting(&mut shared.world()));
-                shared.world().effects = vec![0; acts.len() + 1];
+                shared.world().env.faults.set_lines(acts.len());
                 tell();
                 for (line, act) in acts.iter().enumerate() {
                     act.begin(&mut shared.world(), line);

@@ -15,13 +15,13 @@ const SHORTEST: usize = 4096;
 
 /// The contents that were shared last.
 #[derive(Default)]
-pub(crate) struct Contents {
+pub(super) struct Contents {
     latest: VecDeque<Bytes>,
 }
 
 impl Contents {
     /// The same bytes, those of somebody else if there are any.
-    pub(crate) fn share(&mut self, bytes: Bytes) -> Bytes {
+    pub(super) fn share(&mut self, bytes: Bytes) -> Bytes {
         if bytes.len() < SHORTEST {
             return bytes;
         }

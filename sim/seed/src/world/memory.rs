@@ -1,38 +1,71 @@
-//! Memory at work: what nodes claim, when the world of a host stops for it, and when its process ends.
+//! Memory: the heap of each process, and its stop-the-world garbage collections.
 //!
-//! The request that makes a collection due stops its host's world at that instant: the poll under way
-//! ends, for polls take no time, and nothing of the host is polled before the collection is over. Work on
-//! the cores keeps its progress. Links, disk and clocks go on, as for a process that is paused; but nothing
-//! has failed, so no check excuses what comes of it. A pause in the middle prolongs the collection.
+//! The request that makes a collection due stops its process at that instant. The current poll finishes,
+//! because polls take no time, and no task of the host is polled before the collection is over. Work on the
+//! cores keeps its progress. Links, disk and clocks go on as during a pause, but nothing has failed, so no
+//! check excuses the consequences. A pause during a collection prolongs it.
 //!
-//! A process that is ended over its memory is started again by its supervisor. So is one that gives up
-//! because it was refused memory. Left out: stolen cores slow no collection; a process that is ended frees
-//! its memory at once.
+//! Not modelled: CPU steal does not slow a collection; a killed process frees its memory immediately.
 
-use std::io;
-
+use bytes::Bytes;
 use host::arm::{Done, MemoryOp, Ticket};
 
-use super::{Due, Waits, World};
+use super::contents::Contents;
+use super::cpus::Cpus;
+use super::due::Due;
+use super::env::Env;
+use super::scheduler::Waits;
 use crate::Time;
 use crate::event::KernelEvent;
-use crate::model::memory::{Collection, Lack};
+use crate::model::memory::{Collection, Heap, Lack, MemoryLaw};
 
-/// How long a supervisor waits before it starts again a process that was ended over its memory.
-const RESTART_NS: Time = 1_000_000_000;
-
-/// A stop of a host's world.
-#[derive(Debug)]
-pub(crate) struct Collecting {
-    what: Collection,
+/// A collection in progress.
+struct GcPause {
+    collection: Collection,
     until: Time,
-    /// Who asked for it.
+    /// The requests that asked for it.
     waiters: Vec<Ticket>,
 }
 
-impl World {
-    /// Answers a request about memory.
-    pub(crate) fn memory(&mut self, host: usize, op: MemoryOp) -> io::Result<u64> {
+struct HostMemory {
+    heap: Heap,
+    pause: Option<GcPause>,
+}
+
+/// The memory of all hosts.
+#[derive(Default)]
+pub(crate) struct Memory {
+    hosts: Vec<HostMemory>,
+    contents: Contents,
+}
+
+impl Memory {
+    pub(super) fn new(env: &Env) -> Memory {
+        let hardware = &env.profile.hardware;
+        let host = |host| {
+            let law = if env.hosts.is_node(host) { hardware.memory() } else { MemoryLaw::FREE };
+            HostMemory { heap: Heap::new(law), pause: None }
+        };
+        Memory { hosts: (0..env.hosts.len()).map(host).collect(), contents: Contents::default() }
+    }
+
+    pub fn heap(&self, host: usize) -> &Heap {
+        &self.hosts[host].heap
+    }
+
+    /// The same bytes, in another host's buffer if there is one. This saves the simulator's own memory.
+    pub fn share(&mut self, bytes: Bytes) -> Bytes {
+        self.contents.share(bytes)
+    }
+
+    /// Applies a request to the host's heap, and starts the collection that it makes due.
+    pub(super) fn request(
+        &mut self,
+        env: &mut Env,
+        cpus: &mut Cpus,
+        host: usize,
+        op: MemoryOp,
+    ) -> Result<u64, Lack> {
         let heap = &mut self.hosts[host].heap;
         let answer = match op {
             MemoryOp::Claim { what, bytes } => heap.claim(what, bytes),
@@ -45,110 +78,86 @@ impl World {
             MemoryOp::Used => return Ok(heap.held()),
         };
         if let Some(collection) = heap.take_collection() {
-            self.stop_the_world(host, collection);
+            self.begin_collection(env, cpus, host, collection);
         }
-        answer.map_err(|lack| self.lacks(host, op, lack))
+        answer
     }
 
-    /// A full collection that the node asked for.
-    pub(crate) fn submit_collect(&mut self, host: usize) -> Ticket {
+    /// A full collection that the node asks for.
+    pub fn submit_collect(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize) -> Ticket {
         let heap = &mut self.hosts[host].heap;
         heap.collect();
         let Some(collection) = heap.take_collection() else {
-            return self.ready(host, Ok(Done::Unit));
+            return env.scheduler.completed(host, Ok(Done::Unit));
         };
-        let ticket = self.slot(host, Waits::Collection);
-        self.stop_the_world(host, collection).waiters.push(ticket);
+        let ticket = env.scheduler.request(host, Waits::Collection);
+        self.begin_collection(env, cpus, host, collection).waiters.push(ticket);
         ticket
     }
 
-    /// Nothing of the host is polled before the collection is over.
-    fn stop_the_world(&mut self, host: usize, collection: Collection) -> &mut Collecting {
-        let now = self.now();
-        if self.hosts[host].collecting.is_none() {
-            self.freeze_cores(host);
-            self.lifecycle_changed = true;
-        }
-        let machine = &mut self.hosts[host];
-        let until = match &mut machine.collecting {
-            Some(under_way) => {
-                under_way.what = under_way.what.then(collection);
-                under_way.until += collection.ns;
-                under_way.until
+    /// Stops the process for a collection, or extends the one in progress.
+    fn begin_collection(
+        &mut self,
+        env: &mut Env,
+        cpus: &mut Cpus,
+        host: usize,
+        collection: Collection,
+    ) -> &mut GcPause {
+        let pause = match &mut self.hosts[host].pause {
+            Some(pause) => {
+                pause.collection = pause.collection.then(collection);
+                pause.until += collection.ns;
+                pause
             }
             none => {
-                let until = now + collection.ns;
-                *none = Some(Collecting { what: collection, until, waiters: Vec::new() });
-                until
+                cpus.freeze(env, host);
+                env.hosts[host].set_collecting(true);
+                env.hosts.mark_changed();
+                let until = env.now() + collection.ns;
+                none.insert(GcPause { collection, until, waiters: Vec::new() })
             }
         };
-        let boot = machine.boot;
-        self.schedule(until, Due::Collected { host, boot });
-        self.hosts[host].collecting.as_mut().expect("under way")
+        schedule_end(env, host, pause);
+        pause
     }
 
-    /// A collection may be over: not if it was prolonged, or if its process stands still or has ended.
-    pub(crate) fn collected(&mut self, host: usize, boot: u32) {
-        let now = self.now();
-        let machine = &mut self.hosts[host];
-        let over = |c: &mut Collecting| c.until <= now;
-        if machine.boot != boot || machine.paused_at.is_some() {
+    /// Ends the collection, unless it was prolonged, or its process is paused or has ended.
+    pub(super) fn on_collected(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize, boot: u32) {
+        if env.hosts[host].boot() != boot || env.hosts[host].is_paused() {
             return;
         }
-        let Some(Collecting { what, waiters, .. }) = machine.collecting.take_if(over) else {
+        let Some(pause) = self.hosts[host].pause.take_if(|pause| pause.until <= env.now()) else {
             return;
         };
-        self.thaw_cores(host);
-        for ticket in waiters {
-            self.complete(ticket, Ok(Done::Unit));
+        env.hosts[host].set_collecting(false);
+        cpus.thaw(env, host);
+        for ticket in pause.waiters {
+            env.scheduler.complete(ticket, Ok(Done::Unit));
         }
-        self.go_on(host);
-        let Collection { full, live, garbage, ns } = what;
-        self.outbox.push((host, KernelEvent::Collected { full, live, garbage, ns }));
+        cpus.continue_process(env, host);
+        let Collection { full, live, garbage, ns } = pause.collection;
+        env.outbox.push(host, KernelEvent::Collected { full, live, garbage, ns });
     }
 
-    /// A pause is over that began at `since`: what was left of a collection is still to be done.
-    pub(super) fn prolong_collection(&mut self, host: usize, since: Time) {
-        let now = self.now();
-        let machine = &mut self.hosts[host];
-        let Some(under_way) = &mut machine.collecting else { return };
-        under_way.until += now - since;
-        let until = under_way.until;
-        let boot = machine.boot;
-        self.schedule(until, Due::Collected { host, boot });
-    }
-
-    /// The process has ended, and its memory with it.
-    pub(super) fn forget_memory(&mut self, host: usize) {
-        let machine = &mut self.hosts[host];
-        machine.heap.clear();
-        if machine.collecting.take().is_some() {
-            self.thaw_cores(host);
+    /// The process was paused for `ns`, during which a collection made no progress.
+    pub(super) fn prolong_collection(&mut self, env: &mut Env, host: usize, ns: Time) {
+        if let Some(pause) = &mut self.hosts[host].pause {
+            pause.until += ns;
+            schedule_end(env, host, pause);
         }
     }
 
-    /// A request cannot be granted.
-    fn lacks(&mut self, host: usize, op: MemoryOp, lack: Lack) -> io::Error {
-        let now = self.now();
-        let bytes = match op {
-            MemoryOp::Claim { bytes, .. } | MemoryOp::Allocate { bytes, .. } => bytes,
-            MemoryOp::Resize { bytes, .. } => bytes,
-            MemoryOp::Release { .. } | MemoryOp::Used => 0,
-        };
-        match lack {
-            Lack::Refused => {
-                self.note("memory_refused", self.identity(host), bytes);
-                self.hosts[host].erred_at = Some(now);
-            }
-            Lack::Ended { held } => {
-                self.crash(host);
-                self.outbox.pop();
-                self.outbox.push((host, KernelEvent::OutOfMemory { held }));
-                self.schedule(now + RESTART_NS, Due::Boot { host });
-                // The engine has to be told at once what happened in the middle of a poll.
-                self.schedule(now, Due::Phase);
-            }
+    pub(super) fn end_process(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize) {
+        let memory = &mut self.hosts[host];
+        memory.heap.clear();
+        if memory.pause.take().is_some() {
+            env.hosts[host].set_collecting(false);
+            cpus.thaw(env, host);
         }
-        io::Error::new(io::ErrorKind::OutOfMemory, format!("{bytes} bytes do not fit"))
     }
+}
+
+fn schedule_end(env: &mut Env, host: usize, pause: &GcPause) {
+    let boot = env.hosts[host].boot();
+    env.scheduler.schedule(pause.until, Due::Collected { host, boot });
 }

@@ -12,7 +12,7 @@ use std::task::{Wake, Waker};
 use madsim::runtime::Handle;
 
 use crate::Time;
-use crate::executor::MadsimClock;
+use crate::madsim_clock::MadsimClock;
 
 /// About 10 ms, and prime so that probes do not stay in step with a node's own timers.
 const PROBE_EVERY_NS: Time = 9_999_991;

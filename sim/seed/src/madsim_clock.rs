@@ -1,0 +1,54 @@
+//! madsim's clock in the world's terms. It drives `madsim::time` and the clocks of the standard
+//! library. It is the same on all hosts, and no clock fault changes it. The executor keeps it equal to
+//! the world's time whenever node code runs.
+
+use std::pin::pin;
+use std::task::{Context, Waker};
+use std::time::{Duration, Instant};
+
+use host::unit::nanos;
+use madsim::time::TimeHandle;
+
+use crate::Time;
+
+/// Longer than any timer.
+pub(crate) const FOREVER: Duration = Duration::from_secs(1 << 60);
+
+/// A handle to madsim's clock and timers.
+#[derive(Clone)]
+pub(crate) struct MadsimClock {
+    time: TimeHandle,
+    /// What madsim's clock showed at the world's time 0.
+    origin: Instant,
+}
+
+impl MadsimClock {
+    /// Makes the present instant the world's time 0.
+    pub(crate) fn start() -> MadsimClock {
+        let time = TimeHandle::current();
+        let origin = time.now_instant();
+        MadsimClock { time, origin }
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        nanos(self.time.now_instant() - self.origin)
+    }
+
+    /// Moves the clock forward and fires the timers that expire.
+    #[inline]
+    pub(crate) fn advance(&self, ns: Time) {
+        self.time.advance(Duration::from_nanos(ns));
+    }
+
+    /// Wakes `waker` at `deadline`, or immediately if that has passed.
+    pub(crate) fn wake_at(&self, deadline: Time, waker: &Waker) {
+        let deadline = self.origin + Duration::from_nanos(deadline);
+        let mut sleep = pin!(self.time.sleep_until(deadline));
+        // Unlike `sleep_until`, `reset` has no minimum of 1 ms.
+        sleep.as_mut().reset(deadline);
+        // The poll registers the timer, and madsim never cancels one.
+        if sleep.poll(&mut Context::from_waker(waker)).is_ready() {
+            waker.wake_by_ref();
+        }
+    }
+}

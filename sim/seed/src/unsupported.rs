@@ -1,0 +1,53 @@
+//! What node code cannot use. `madsim::net` and `madsim::fs` would bypass the modelled links and disks: no
+//! partition would cut a connection and no power loss would lose a write, so a PASS would mean nothing.
+//!
+//! madsim cannot be built without them. Instead they are replaced with instances that know none of our
+//! nodes, so that their first use panics inside madsim. The panic hook recognises that panic by its
+//! location, and the run ends with an error instead of a verdict.
+
+use std::panic::Location;
+
+/// Part of the text of every panic that reports an unsupported API.
+const MARKER: &str = "is not supported in Wavetank";
+
+const NET: &str = "\
+    `madsim::net` (madsim-tokio's `tokio::net`) is not supported in Wavetank, because no network \
+    fault would reach it; use `host.net()`";
+const FS: &str = "\
+    `madsim::fs` is not supported in Wavetank, because no disk fault or power loss would reach it; \
+    use `host.disk()`";
+const THREAD: &str = "\
+    starting a thread (`std::thread`, `tokio::fs`) is not supported in Wavetank, because threads \
+    are not deterministic; use `host.thread(..)` and `host.disk()`";
+const RUNTIME: &str = "\
+    this part of `tokio::runtime` is not supported in Wavetank, because a node already runs inside \
+    a runtime; use `tokio::spawn`";
+/// For `Thread::run` and `Thread::block`.
+pub(crate) const HOLD: &str = "\
+    calling `Thread::run` or `Thread::block` from a madsim task is not supported in Wavetank; call \
+    it from a task started with `Thread::spawn`";
+/// For tasks on the runtime that only exists to seed tokio's random number generator.
+pub(crate) const TOKIO_SPAWN: &str = "\
+    the real `tokio::spawn` is not supported in Wavetank: its task never ran. Depend on `madsim- \
+    tokio` instead of `tokio`, or use `Thread::spawn`";
+
+/// The message for a panic that was caused by an unsupported API.
+pub(crate) fn explain(location: &Location<'_>, text: &str) -> Option<&'static str> {
+    let file = location.file();
+    if file.contains("madsim") && file.contains("/src/sim/net/") {
+        Some(NET)
+    } else if file.contains("madsim") && file.ends_with("/src/sim/fs.rs") {
+        Some(FS)
+    } else if file.contains("madsim-tokio") && text.starts_with("not implemented") {
+        Some(RUNTIME)
+    } else if file.contains("/std/src/sys/") && file.contains("thread") {
+        Some(THREAD)
+    } else {
+        (text == HOLD).then_some(HOLD)
+    }
+}
+
+/// Whether the text of a panic reports an unsupported API, and so is no failure of the node.
+pub(crate) fn is_reported_by(text: &str) -> bool {
+    text.contains(MARKER)
+}

@@ -1,0 +1,306 @@
+//! Clocks: the monotonic and wall clock of each host, its timers, and the faults on them.
+//!
+//! Drifts add up, and so do steps. Of resolutions and timer delays the worst counts. A stopped clock runs
+//! again when the last fault that stopped it ends.
+//!
+//! A coarse clock shows only multiples of its resolution, and timers expire on that grid, so a node that has
+//! slept until a deadline finds that its clock shows it. The clock never goes back.
+
+use std::ops::{Index, IndexMut};
+
+use host::arm::{Done, Ticket};
+use host::unit::nanos;
+use host::{Mono, Wall};
+
+use super::due::Due;
+use super::env::Env;
+use super::observation::by_timer;
+use super::scheduler::Waits;
+use crate::Time;
+use crate::draw::Weather;
+use crate::model::clock::HostClock;
+use crate::model::overlaps::Overlaps;
+
+/// The clocks of all hosts, by index.
+#[derive(Default)]
+pub(crate) struct Clocks {
+    hosts: Vec<Clock>,
+    /// True wall time at virtual time 0.
+    wall_base_ns: u64,
+}
+
+impl Clocks {
+    pub(super) fn new(env: &Env, wall_base_ns: u64) -> Clocks {
+        let hosts = (0..env.hosts.len()).map(|host| Clock::new(env, host, wall_base_ns)).collect();
+        Clocks { hosts, wall_base_ns }
+    }
+
+    /// By how much the host's wall clock is ahead of true time.
+    pub(super) fn wall_error_ns(&self, now: Time, host: usize) -> i64 {
+        self.hosts[host].model.wall(now).0 as i64 - (self.wall_base_ns + now) as i64
+    }
+
+    /// Completes a sleep, unless it is over already or its clock has been slowed since the timer was set.
+    pub(super) fn on_timer(&self, env: &mut Env, ticket: Ticket) {
+        let Some((host, until)) = env.scheduler.sleeper(ticket) else { return };
+        if !self.hosts[host].has_expired(env.now(), until) {
+            return;
+        }
+        if env.observation.is_on() {
+            by_timer(host, || env.scheduler.complete(ticket, Ok(Done::Unit)));
+        } else {
+            env.scheduler.complete(ticket, Ok(Done::Unit));
+        }
+    }
+}
+
+impl Index<usize> for Clocks {
+    type Output = Clock;
+
+    fn index(&self, host: usize) -> &Clock {
+        &self.hosts[host]
+    }
+}
+
+impl IndexMut<usize> for Clocks {
+    fn index_mut(&mut self, host: usize) -> &mut Clock {
+        &mut self.hosts[host]
+    }
+}
+
+/// The clocks and timers of one host.
+#[derive(Default)]
+pub(crate) struct Clock {
+    host: usize,
+    model: HostClock,
+    /// The drift without any fault.
+    own_drift_ppm: i64,
+    drifts_ppm: Overlaps<i64>,
+    /// Steps of the wall clock.
+    steps_ns: Overlaps<i64>,
+    stops: Overlaps<()>,
+    /// The machine is suspended: its timers stop, and its clocks go on.
+    suspends: Overlaps<()>,
+    resolutions_ns: Overlaps<u64>,
+    /// What the monotonic clock showed when it became coarse.
+    floor: Mono,
+    /// Upper bounds of the delay that faults add to timers.
+    timer_delays_ns: Overlaps<u64>,
+    delay_jitter: Weather,
+    /// For the lateness that the profile gives every timer.
+    lateness_jitter: Weather,
+}
+
+/// Readings and timers.
+impl Clock {
+    fn new(env: &Env, host: usize, wall_base_ns: u64) -> Clock {
+        let hardware = &env.profile.hardware;
+        let mut rng = env.draws.stream("clock", env.hosts.identity(host), 0);
+        let origin = rng.between(1, 3_600) * 1_000_000_000;
+        let mut within = |most: u64| rng.between(0, 2 * most) as i64 - most as i64;
+        let mut model = HostClock::new(origin, wall_base_ns, within(nanos(hardware.clock_offset)));
+        model.set_drift(0, within(hardware.clock_drift_ppm));
+        Clock { host, own_drift_ppm: model.drift_ppm(), model, ..Clock::default() }
+    }
+
+    /// The clocks at full resolution. Reading these counts no effect.
+    pub fn model(&self) -> &HostClock {
+        &self.model
+    }
+
+    /// The monotonic clock as the node reads it.
+    pub fn read_mono(&self, env: &mut Env) -> Mono {
+        self.count_use(env);
+        env.faults.count_effect(self.resolutions_ns.latest());
+        self.round_down(self.model.mono(env.now()))
+    }
+
+    /// The monotonic clock without the time that the machine was suspended, as the node reads it.
+    pub fn read_awake(&self, env: &mut Env) -> Mono {
+        let mono = self.read_mono(env);
+        self.to_awake(env.now(), mono)
+    }
+
+    /// The wall clock as the node reads it.
+    pub fn read_wall(&self, env: &mut Env) -> Wall {
+        self.count_use(env);
+        let is_stepped = |_: &usize| self.steps_ns.all().sum::<i64>() != 0;
+        env.faults.count_effect(self.steps_ns.latest().filter(is_stepped));
+        let resolution = self.resolution_ns();
+        Wall(self.model.wall(env.now()).0 / resolution * resolution)
+    }
+
+    /// The virtual time at which the node first reads `mono` or more, if the clock keeps its present rate.
+    pub fn true_time(&self, mono: Mono) -> Time {
+        self.model.true_time(self.round_up(mono))
+    }
+
+    /// A request that completes when the monotonic clock shows `until`.
+    pub fn submit_sleep(&mut self, env: &mut Env, until: Mono) -> Ticket {
+        let now = env.now();
+        let until = self.to_awake(now, until);
+        let ticket = env.scheduler.request(self.host, Waits::Sleep(until));
+        self.count_use(env);
+        let at = self.add_lateness(env, self.expiry(now, until).max(now));
+        env.scheduler.schedule(at, Due::Timer(ticket));
+        ticket
+    }
+
+    /// When a timer that expires at `at` is delivered. A machine that is always on time samples nothing.
+    pub fn add_lateness(&mut self, env: &mut Env, mut at: Time) -> Time {
+        let now = env.now();
+        let key = env.hosts.identity(self.host);
+        let lateness = &env.profile.hardware.timer_lateness;
+        if !lateness.is_zero() {
+            let sample = self.lateness_jitter.draw(&env.draws, "lateness", key, now);
+            at = at.saturating_add(lateness.at(sample));
+        }
+        let Some(line) = self.timer_delays_ns.latest() else { return at };
+        let most = self.timer_delays_ns.all().max().unwrap_or(0);
+        let delay = self.delay_jitter.draw(&env.draws, "timer", key, now) % most.saturating_add(1);
+        env.faults.add_effects(line, u64::from(delay > 0));
+        at.saturating_add(delay)
+    }
+
+    fn resolution_ns(&self) -> u64 {
+        self.resolutions_ns.all().max().unwrap_or(1).max(1)
+    }
+
+    /// What the node reads when the monotonic clock is at `mono`.
+    fn round_down(&self, mono: Mono) -> Mono {
+        if self.resolutions_ns.is_empty() {
+            return mono;
+        }
+        Mono(mono.0 / self.resolution_ns() * self.resolution_ns()).max(self.floor)
+    }
+
+    /// Where the monotonic clock is when the node first reads `until` or more.
+    fn round_up(&self, until: Mono) -> Mono {
+        if self.resolutions_ns.is_empty() || until == Mono::NEVER {
+            return until;
+        }
+        if until <= self.floor {
+            return Mono(0);
+        }
+        Mono(until.0.div_ceil(self.resolution_ns()).saturating_mul(self.resolution_ns()))
+    }
+
+    /// Converts a monotonic time to the clock of the timers, which stops while the machine is suspended.
+    fn to_awake(&self, now: Time, mono: Mono) -> Mono {
+        match mono {
+            Mono::NEVER => mono,
+            _ => Mono(mono.0.saturating_sub(self.model.slept(now))),
+        }
+    }
+
+    /// The inverse of [`Clock::to_awake`].
+    fn to_mono(&self, now: Time, awake: Mono) -> Mono {
+        Mono(awake.0.saturating_add(self.model.slept(now)))
+    }
+
+    /// The virtual time at which a timer expires, if the machine is neither suspended nor resumed before.
+    fn expiry(&self, now: Time, until: Mono) -> Time {
+        if self.model.is_asleep() { Time::MAX } else { self.true_time(self.to_mono(now, until)) }
+    }
+
+    fn has_expired(&self, now: Time, until: Mono) -> bool {
+        self.round_down(self.model.mono(now)) >= self.to_mono(now, until)
+    }
+
+    /// Reading a stopped or drifting clock, or setting a timer on it, is an effect of that fault.
+    fn count_use(&self, env: &mut Env) {
+        let drift = || self.drifts_ppm.latest().filter(|_| self.drifts_ppm.all().sum::<i64>() != 0);
+        env.faults.count_effect(self.stops.latest().or_else(drift));
+    }
+
+    /// Sets all timers again after the clock's rate has changed. The earlier timer of a sleep finds it over,
+    /// or not yet due. Returns the number of sleeps.
+    fn reschedule(&self, env: &mut Env) -> u64 {
+        let now = env.now();
+        env.scheduler.reschedule_sleeps(self.host, |until| self.expiry(now, until))
+    }
+}
+
+/// Faults, each under the line of the plan that causes it.
+impl Clock {
+    pub fn drift(&mut self, env: &mut Env, line: usize, ppm: i64) {
+        self.drifts_ppm.put(line, ppm);
+        let sleeps = self.apply_drifts(env);
+        env.faults.add_effects(line, if ppm == 0 { 0 } else { sleeps });
+    }
+
+    pub fn undrift(&mut self, env: &mut Env, line: usize) {
+        self.drifts_ppm.take(line);
+        self.apply_drifts(env);
+    }
+
+    fn apply_drifts(&mut self, env: &mut Env) -> u64 {
+        self.model.set_drift(env.now(), self.own_drift_ppm + self.drifts_ppm.all().sum::<i64>());
+        self.reschedule(env)
+    }
+
+    pub fn step(&mut self, line: usize, ns: i64) {
+        self.steps_ns.put(line, ns);
+        self.model.step_wall(ns);
+    }
+
+    pub fn unstep(&mut self, line: usize) {
+        if let Some(ns) = self.steps_ns.take(line) {
+            self.model.step_wall(-ns);
+        }
+    }
+
+    /// Steps the wall clock by `ns`, or back if this line has stepped it.
+    pub fn strobe(&mut self, line: usize, ns: i64) {
+        if self.steps_ns.has(line) { self.unstep(line) } else { self.step(line, ns) }
+    }
+
+    pub fn stop(&mut self, env: &mut Env, line: usize) {
+        self.stops.put(line, ());
+        self.model.stop(env.now());
+        let sleeps = self.reschedule(env);
+        env.faults.add_effects(line, sleeps);
+    }
+
+    pub fn unstop(&mut self, env: &mut Env, line: usize) {
+        self.stops.take(line);
+        if self.stops.is_empty() {
+            self.model.go_on(env.now());
+        }
+        self.reschedule(env);
+    }
+
+    pub fn suspend(&mut self, env: &mut Env, line: usize) {
+        self.suspends.put(line, ());
+        self.model.fall_asleep(env.now());
+        let sleeps = self.reschedule(env);
+        env.faults.add_effects(line, sleeps);
+    }
+
+    pub fn unsuspend(&mut self, env: &mut Env, line: usize) {
+        self.suspends.take(line);
+        if self.suspends.is_empty() {
+            self.model.wake(env.now());
+        }
+        self.reschedule(env);
+    }
+
+    pub fn coarsen(&mut self, env: &mut Env, line: usize, resolution_ns: u64) {
+        self.floor = self.round_down(self.model.mono(env.now()));
+        self.resolutions_ns.put(line, resolution_ns);
+        self.reschedule(env);
+    }
+
+    pub fn uncoarsen(&mut self, env: &mut Env, line: usize) {
+        self.resolutions_ns.take(line);
+        self.reschedule(env);
+    }
+
+    pub fn delay_timers(&mut self, line: usize, most_ns: u64) {
+        self.timer_delays_ns.put(line, most_ns);
+    }
+
+    pub fn undelay_timers(&mut self, line: usize) {
+        self.timer_delays_ns.take(line);
+    }
+}

@@ -1,0 +1,151 @@
+//! The cores that hosts compute on: each host's own, or those of one machine that all hosts share, clients
+//! included (`profile.processors`).
+//!
+//! A stopped process keeps its own cores and leaves shared ones to the others. Not modelled: a fault that
+//! steals from one host slows all hosts that share its cores.
+
+use host::arm::{Done, Ticket};
+use host::unit::nanos;
+
+use crate::Time;
+use crate::model::share::Share;
+use crate::profile::{Devices, Hardware};
+use crate::world::due::Due;
+use crate::world::scheduler::Scheduler;
+
+/// The bits of a key that hold the thread; the host is above them.
+const THREAD_BITS: u32 = 16;
+
+fn key(host: usize, thread: u32) -> u32 {
+    (host as u32) << THREAD_BITS | thread
+}
+
+/// The cores of one machine.
+struct Machine {
+    share: Share<u32>,
+    /// When its next event is scheduled.
+    armed: Option<Time>,
+}
+
+/// The cores of all hosts.
+#[derive(Default)]
+pub(super) struct Cores {
+    machines: Vec<Machine>,
+    shared: bool,
+}
+
+impl Cores {
+    pub fn new(hardware: &Hardware, hosts: usize) -> Cores {
+        let shared = hardware.processors == Devices::Shared;
+        let machine = |_| Machine {
+            share: Share::new(hardware.cores as u32, nanos(hardware.quantum)),
+            armed: None,
+        };
+        Cores { machines: (0..if shared { 1 } else { hosts }).map(machine).collect(), shared }
+    }
+
+    fn machine_of(&self, host: usize) -> usize {
+        if self.shared { 0 } else { host }
+    }
+
+    fn share(&mut self, host: usize) -> &mut Share<u32> {
+        let machine = self.machine_of(host);
+        &mut self.machines[machine].share
+    }
+
+    /// Completes the work that the host's cores have finished by now, and schedules their next event.
+    pub fn advance(&mut self, scheduler: &mut Scheduler, host: usize) {
+        let now = scheduler.now();
+        let index = self.machine_of(host);
+        let machine = &mut self.machines[index];
+        let mut done = Vec::new();
+        machine.share.advance(now, &mut done);
+        for ticket in done {
+            scheduler.complete(ticket, Ok(Done::Unit));
+        }
+        if let Some(at) = machine.share.next()
+            && machine.armed.is_none_or(|armed| at < armed || armed <= now)
+        {
+            machine.armed = Some(at);
+            scheduler.schedule(at, Due::Cores(index));
+        }
+    }
+
+    /// Like [`Cores::advance`], after a change that makes the scheduled event obsolete.
+    pub fn rearm(&mut self, scheduler: &mut Scheduler, host: usize) {
+        let machine = self.machine_of(host);
+        self.machines[machine].armed = None;
+        self.advance(scheduler, host);
+    }
+
+    /// Queues `demand_ns` of work for a thread. The request completes when it is done.
+    pub fn submit(
+        &mut self,
+        scheduler: &mut Scheduler,
+        host: usize,
+        thread: u32,
+        ticket: Ticket,
+        demand_ns: u64,
+    ) {
+        self.share(host).submit(scheduler.now(), key(host, thread), ticket, demand_ns);
+        self.advance(scheduler, host);
+    }
+
+    pub fn cancel(&mut self, scheduler: &mut Scheduler, host: usize, thread: u32, ticket: Ticket) {
+        self.share(host).drop_job(scheduler.now(), key(host, thread), ticket);
+        self.advance(scheduler, host);
+    }
+
+    /// Drops all work of a thread.
+    pub fn cancel_thread(&mut self, now: Time, host: usize, thread: u32) {
+        let key = key(host, thread);
+        if self.shared {
+            // If the thread is frozen, it stays so.
+            self.share(host).clear(now, key);
+        } else {
+            self.share(host).drop_keys(now, |other| other == key);
+        }
+    }
+
+    /// Drops all work of a host.
+    pub fn cancel_host(&mut self, scheduler: &mut Scheduler, host: usize) {
+        self.share(host).drop_keys(scheduler.now(), |key| key >> THREAD_BITS == host as u32);
+        if self.shared {
+            self.advance(scheduler, host);
+        }
+    }
+
+    /// Suspends the work of the host's `threads` threads, which keeps its progress.
+    pub fn freeze(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
+        let now = scheduler.now();
+        if !self.shared {
+            return self.share(host).freeze(now);
+        }
+        for thread in 0..threads {
+            self.share(host).freeze_key(now, key(host, thread));
+        }
+        self.advance(scheduler, host);
+    }
+
+    /// Undoes one [`Cores::freeze`].
+    pub fn thaw(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
+        let now = scheduler.now();
+        if !self.shared {
+            return self.share(host).thaw(now);
+        }
+        for thread in 0..threads {
+            self.share(host).thaw_key(now, key(host, thread));
+        }
+        self.advance(scheduler, host);
+    }
+
+    pub fn set_speed(&mut self, scheduler: &mut Scheduler, host: usize, ppm: u32) {
+        self.share(host).set_speed(scheduler.now(), ppm);
+        self.rearm(scheduler, host);
+    }
+
+    #[cfg(test)]
+    pub fn speed(&self, host: usize) -> u32 {
+        self.machines[self.machine_of(host)].share.speed()
+    }
+}

@@ -1,0 +1,107 @@
+//! A thread of a host: the task that holds it, the tasks that wait for it, and its wake-up latency.
+//!
+//! An idle thread takes `profile.thread_wake` to start what another thread hands to it. A task that the
+//! kernel wakes (for a message, an fsync, a timer) does not pay that: those times are measured from task to
+//! task and include it. A thread that ran less than the median latency ago is not idle.
+//!
+//! Each wake-up is sampled by host, thread, virtual millisecond and ordinal. Not modelled: threads that wake
+//! at the same time do not compete for cores.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::Time;
+use crate::draw::{Weather, mix};
+use crate::ready::Runner;
+use crate::world::env::Env;
+use crate::world::scheduler::Scheduler;
+
+/// A thread.
+#[derive(Default)]
+pub(super) struct Thread {
+    name: &'static str,
+    /// The task that holds it, and how many holds that task has.
+    holder: Option<(u64, u32)>,
+    /// Tasks that were woken and could not run.
+    queue: Vec<u64>,
+    /// When it last ran, or will have woken up.
+    awake_at: Time,
+    jitter: Weather,
+}
+
+impl Thread {
+    pub fn new(name: &'static str) -> Thread {
+        Thread { name, ..Thread::default() }
+    }
+
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// The key of the thread's random streams.
+    pub fn name_hash(&self) -> u64 {
+        xxh3_64(self.name.as_bytes())
+    }
+
+    pub fn is_held_by_other(&self, task: u64) -> bool {
+        self.holder.is_some_and(|(holder, _)| holder != task)
+    }
+
+    pub fn hold(&mut self, task: u64) {
+        self.holder = Some((task, self.holder.map_or(0, |(_, holds)| holds) + 1));
+    }
+
+    /// Ends up to `count` holds of the task. Returns whether that frees the thread.
+    pub fn release(&mut self, task: u64, count: u32) -> bool {
+        let Some((holder, holds)) = &mut self.holder else { return false };
+        if *holder != task {
+            return false;
+        }
+        *holds = holds.saturating_sub(count);
+        self.holder.take_if(|(_, holds)| *holds == 0).is_some()
+    }
+
+    /// Makes the task wait for this thread. Returns whether it did not wait already.
+    pub fn enqueue(&mut self, scheduler: &mut Scheduler, task: u64) -> bool {
+        let is_new = !scheduler.task_mut(task).set_queued(true);
+        if is_new {
+            self.queue.push(task);
+        }
+        is_new
+    }
+
+    /// Wakes all tasks that wait for this thread.
+    pub fn wake_queue(&mut self, scheduler: &mut Scheduler) {
+        for task in std::mem::take(&mut self.queue) {
+            scheduler.task_mut(task).set_queued(false);
+            Runner::of(task).wake();
+        }
+    }
+
+    /// Wakes the waiting tasks that may run: only the holder, if there is one.
+    pub fn wake_runnable(&mut self, scheduler: &mut Scheduler) {
+        let Some((holder, _)) = self.holder else { return self.wake_queue(scheduler) };
+        self.queue.retain(|task| *task != holder);
+        if scheduler.task_mut(holder).set_queued(false) {
+            Runner::of(holder).wake();
+        }
+    }
+
+    /// If the thread has to wake up before it can poll the task, returns when it will have.
+    pub fn wake_up(&mut self, env: &mut Env, host: usize, task: u64) -> Option<Time> {
+        let now = env.now();
+        let latency = &env.profile.hardware.thread_wake;
+        let awake = self.awake_at..=self.awake_at.saturating_add(latency.at_ppm(500_000));
+        let task = env.scheduler.task_mut(task);
+        if task.take_woken_by_kernel() || awake.contains(&now) {
+            self.awake_at = now;
+            return None;
+        }
+        if now > self.awake_at {
+            let key = mix(env.hosts.identity(host), self.name_hash());
+            let sample = self.jitter.draw(&env.draws, "wake", key, now);
+            self.awake_at = now.saturating_add(latency.at(sample));
+        }
+        task.set_woken_by_kernel();
+        Some(self.awake_at)
+    }
+}

@@ -1,0 +1,228 @@
+//! What happens to a host as a whole, and so involves every owner: boots, pauses, crashes, power losses.
+//!
+//! A crash ends the process and keeps the page cache. A power loss also loses the page cache, and resets no
+//! connection.
+
+use std::io;
+
+use host::Rng;
+use host::arm::MemoryOp;
+use host::unit::nanos;
+
+use super::World;
+use super::due::EngineEvent;
+use super::storage::Tearing;
+use crate::Time;
+use crate::event::KernelEvent;
+use crate::model::files::{Files, Survivor};
+use crate::model::memory::Lack;
+
+/// How long a supervisor waits before it restarts a node that failed.
+const RESTART_NS: Time = 100_000_000;
+/// How long it waits before it restarts a process that was killed for its memory.
+const OOM_RESTART_NS: Time = 1_000_000_000;
+
+/// What accounts for a node's failure.
+enum Failure {
+    /// An injected error or panic. The supervisor restarts the node.
+    Injected,
+    /// A damaged disk. The node refuses to serve and stays down.
+    Refusal,
+    /// Nothing, so the run fails.
+    Unexplained,
+}
+
+impl World {
+    /// Powers on a host that has no process. The process starts after a sampled boot time.
+    pub(crate) fn boot(&mut self, host: usize) {
+        let env = &mut self.env;
+        if env.hosts[host].is_live() {
+            return;
+        }
+        let span = env.profile.hardware.boot_time;
+        let boot = u64::from(env.hosts[host].boot());
+        let mut rng = env.draws.stream("boot", env.hosts.identity(host), boot);
+        let after = rng.between(nanos(span.min), nanos(span.max));
+        env.hosts[host].power_on();
+        env.scheduler.schedule_in(after, EngineEvent::Boot { host });
+    }
+
+    /// Begins the next boot and returns its number, unless there is a process or none may start.
+    pub(crate) fn start_process(&mut self, host: usize) -> Option<u32> {
+        let boot = self.env.hosts[host].start_process()?;
+        self.storage.disk_mut(host).start_process();
+        self.env.hosts.mark_changed();
+        Some(boot)
+    }
+
+    /// Stops the process, as SIGSTOP does. Its connections and its disk keep working.
+    pub(crate) fn pause(&mut self, host: usize, line: usize) {
+        let env = &mut self.env;
+        let now = env.now();
+        if env.hosts[host].pause(now, line) {
+            env.hosts.mark_changed();
+            self.cpus.freeze(env, host);
+            env.outbox.push(host, KernelEvent::Paused);
+        }
+    }
+
+    /// Continues a paused process.
+    pub(crate) fn resume(&mut self, host: usize) {
+        let env = &mut self.env;
+        let Some(since) = env.hosts[host].resume() else { return };
+        let ns = env.now() - since;
+        self.cpus.thaw(env, host);
+        self.memory.prolong_collection(env, host, ns);
+        self.cpus.continue_process(env, host);
+        env.outbox.push(host, KernelEvent::Resumed { ns });
+    }
+
+    /// Kills the process, if there is one. Returns how many tasks ended with it.
+    pub(crate) fn crash(&mut self, host: usize) -> u64 {
+        if !self.env.hosts[host].is_live() {
+            return 0;
+        }
+        let tasks = self.kill(host);
+        self.env.outbox.push(host, KernelEvent::Crashed { tasks });
+        tasks
+    }
+
+    /// Cuts the host's power. What survives is sampled from `rng`, unless `exact` records it. Returns the
+    /// number of effects, and what survived.
+    pub(crate) fn power_loss(
+        &mut self,
+        host: usize,
+        rng: &mut Rng,
+        exact: Option<&[Survivor]>,
+        tearing: Option<Tearing>,
+    ) -> (u64, Vec<Survivor>) {
+        if !self.env.hosts[host].is_powered() {
+            return (0, Vec::new());
+        }
+        // A machine whose process is dead still has a page cache to lose.
+        let tasks = if self.env.hosts[host].is_live() { self.end_process(host, false) } else { 0 };
+        self.env.hosts[host].power_off();
+        let loss = self.storage.disk_mut(host).lose_power(&mut self.env, rng, exact, tearing);
+        let effects = match tearing {
+            Some(_) => loss.torn_sectors + u64::from(tasks > 0 || loss.lost_bytes > 0),
+            None => tasks + u64::from(loss.lost_bytes > 0),
+        };
+        (effects, loss.survivors)
+    }
+
+    /// Leaves the host without power, and with these files or an empty disk.
+    pub(crate) fn replace_disk(&mut self, host: usize, files: Option<Files>) {
+        let mut unused = self.env.draws.stream("change_disk", 0, 0);
+        self.power_loss(host, &mut unused, Some(&[]), None);
+        self.env.hosts[host].set_refused(false);
+        self.storage.disk_mut(host).replace(&mut self.env, files);
+    }
+
+    /// Answers a request about memory, which may start a garbage collection or get the process killed.
+    pub(crate) fn request_memory(&mut self, host: usize, op: MemoryOp) -> io::Result<u64> {
+        let lack = match self.memory.request(&mut self.env, &mut self.cpus, host, op) {
+            Ok(answer) => return Ok(answer),
+            Err(lack) => lack,
+        };
+        let bytes = match op {
+            MemoryOp::Claim { bytes, .. } | MemoryOp::Allocate { bytes, .. } => bytes,
+            MemoryOp::Resize { bytes, .. } => bytes,
+            MemoryOp::Release { .. } | MemoryOp::Used => 0,
+        };
+        let now = self.now();
+        match lack {
+            Lack::Refused => {
+                self.env.note("memory_refused", self.env.hosts.identity(host), bytes);
+                self.env.hosts[host].note_error(now);
+            }
+            Lack::Ended { held } => {
+                self.kill(host);
+                self.env.outbox.push(host, KernelEvent::OutOfMemory { held });
+                self.env.scheduler.schedule_in(OOM_RESTART_NS, EngineEvent::Boot { host });
+                // This happens in the middle of a poll, and the engine has to learn of it immediately.
+                self.env.scheduler.wake_engine();
+            }
+        }
+        Err(io::Error::new(io::ErrorKind::OutOfMemory, format!("{bytes} bytes do not fit")))
+    }
+
+    /// The main function of that boot returned.
+    pub(super) fn on_exit(&mut self, host: usize, boot: u32, error: Option<String>) {
+        let machine = &self.env.hosts[host];
+        if !machine.is_in_boot(boot) {
+            return;
+        }
+        let stopped_by = machine.stopped_by();
+        let failure = if machine.has_recent_error(self.now()) {
+            Failure::Injected
+        } else if self.storage.disk(host).losses().justify_refusal() {
+            Failure::Refusal
+        } else {
+            Failure::Unexplained
+        };
+        self.kill(host);
+        if let Some(why) = &error {
+            self.supervise(host, failure, &format!(" gave up: {why}"));
+        }
+        self.env.outbox.push(host, KernelEvent::Exited { error });
+        if let Some(line) = stopped_by {
+            self.env.faults.add_effects(line, 1);
+            // The fault that asked may have ended while the node was still stopping.
+            if !self.env.hosts[host].is_kept_down() {
+                self.boot(host);
+            }
+        }
+    }
+
+    /// A task of that boot panicked. A damaged disk does not excuse a panic.
+    pub(crate) fn on_panic(&mut self, host: usize, boot: u32, text: String) {
+        let machine = &self.env.hosts[host];
+        if !machine.is_in_boot(boot) {
+            return;
+        }
+        let failure =
+            if machine.has_injected_panic() { Failure::Injected } else { Failure::Unexplained };
+        self.kill(host);
+        self.supervise(host, failure, &format!(": {text}"));
+        self.env.outbox.push(host, KernelEvent::Panicked { text });
+    }
+
+    fn supervise(&mut self, host: usize, failure: Failure, why: &str) {
+        let env = &mut self.env;
+        match failure {
+            Failure::Injected => {
+                env.stats.count_excused();
+                env.scheduler.schedule_in(RESTART_NS, EngineEvent::Boot { host });
+            }
+            Failure::Refusal => {
+                env.stats.count_refused();
+                env.hosts[host].set_refused(true);
+            }
+            Failure::Unexplained => {
+                env.status.node_failed(format!("{}{why}", env.hosts[host].name()));
+            }
+        }
+    }
+
+    /// Ends a live process on a machine that keeps its power. Returns how many tasks ended.
+    fn kill(&mut self, host: usize) -> u64 {
+        let tasks = self.end_process(host, true);
+        self.storage.disk_mut(host).crash(&mut self.env);
+        tasks
+    }
+
+    /// Takes from every owner what the process has. Returns how many tasks ended.
+    fn end_process(&mut self, host: usize, send_resets: bool) -> u64 {
+        self.resume(host);
+        let env = &mut self.env;
+        env.hosts.mark_changed();
+        let tasks = env.scheduler.end_process(host);
+        env.observation.end_process(host);
+        self.network.end_process(env, host, send_resets);
+        env.hosts[host].end_process();
+        self.cpus.end_process(env, host);
+        self.memory.end_process(env, &mut self.cpus, host);
+        self.storage.end_process(env, host);
+        tasks
+    }
+}

@@ -1,0 +1,163 @@
+//! Faults on a whole link and on the connections over it.
+//!
+//! - What a *cut* link drops, the sending kernel retransmits.
+//! - What a *held* link keeps has left its sender. It arrives in order when the link is released, whatever has
+//!   become of the connection.
+//! - A connection that a middlebox has *forgotten* carries nothing, but a new one between the same hosts does.
+
+use std::collections::VecDeque;
+
+use host::Style;
+use host::unit::Ratio;
+
+use super::Network;
+use super::endpoint::{Endpoint, show_step};
+use super::link::{Parked, Route, Slowdown};
+use crate::Time;
+use crate::draw::mix;
+use crate::event::KernelEvent;
+use crate::observe::Step;
+use crate::world::due::NetworkEvent;
+use crate::world::env::Env;
+
+/// Records an event of the sending host, made from the index and name of the receiving one.
+fn record(env: &mut Env, (from, to): Route, event: fn(usize, String) -> KernelEvent) {
+    env.outbox.push(from, event(to, env.hosts[to].name().to_string()));
+}
+
+impl Network {
+    pub fn cut(&mut self, env: &mut Env, route: Route, line: usize) {
+        self.links[route].cut(line);
+        record(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
+    }
+
+    pub fn heal(&mut self, env: &mut Env, route: Route, line: usize) {
+        if self.links[route].heal(line) {
+            self.record_if_healed(env, route);
+        }
+    }
+
+    fn record_if_healed(&self, env: &mut Env, route: Route) {
+        if !self.is_silent(route) {
+            record(env, route, |to, to_name| KernelEvent::LinkHealed { to, to_name });
+        }
+    }
+
+    pub fn hold(&mut self, env: &mut Env, route: Route, line: usize) {
+        self.links[route].hold(line);
+        record(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
+    }
+
+    pub fn release(&mut self, env: &mut Env, route: Route, line: usize) {
+        if !self.links[route].release(line) {
+            return;
+        }
+        self.record_if_healed(env, route);
+        if self.links[route].is_held() {
+            return;
+        }
+        let all = self.links[route].take_parked();
+        for parked in &all {
+            if let Parked::Packet(_, packet) = parked {
+                self.buffered_bytes -= packet.bytes();
+            }
+        }
+        if !self.is_reachable(env, route) {
+            return self.return_to_senders(env, all);
+        }
+        for parked in all {
+            match parked {
+                Parked::Packet(end, packet) if self.ends[end].style == Style::Datagram => {
+                    self.transmit_datagram(env, end, packet);
+                }
+                Parked::Packet(end, packet) => self.transmit(env, end, packet),
+                Parked::Reset(end) => {
+                    self.send_control(env, end, NetworkEvent::Reset { end: self.ends[end].peer });
+                }
+            }
+        }
+    }
+
+    /// Puts packets that cannot go on at the front of their senders' retransmission queues.
+    fn return_to_senders(&mut self, env: &mut Env, all: VecDeque<Parked>) {
+        for parked in all.into_iter().rev() {
+            let Parked::Packet(end, packet) = parked else { continue };
+            let e = &mut self.ends[end];
+            if e.style == Style::Datagram || e.error.is_some() {
+                show_step(env, &packet, Step::Lost("the link that held it was cut"));
+            } else if e.retransmit_queue.is_empty() {
+                self.retransmit_later(env, end, packet);
+            } else {
+                self.buffered_bytes += packet.bytes();
+                e.retransmit_queue.push_front(packet);
+            }
+        }
+    }
+
+    pub fn forget_connections(&mut self, env: &mut Env, route: Route, line: usize) {
+        self.links[route].forget(line);
+        for e in self.ends.iter_mut().filter(|e| e.route() == route && e.is_intact()) {
+            e.forgotten.put(line, ());
+        }
+        record(env, route, |to, to_name| KernelEvent::LinkForgot { to, to_name });
+    }
+
+    pub fn remember_connections(&mut self, env: &mut Env, route: Route, line: usize) {
+        if !self.links[route].remember(line) {
+            return;
+        }
+        for e in self.ends.iter_mut().filter(|e| e.route() == route) {
+            e.forgotten.take(line);
+        }
+        if !self.links[route].has_forgotten_connections() {
+            record(env, route, |to, to_name| KernelEvent::LinkRemembers { to, to_name });
+        }
+    }
+
+    /// Resets both endpoints of a share of the streams that were dialled over the link. `key` is the key of the
+    /// line's random streams.
+    pub fn reset_connections(
+        &mut self,
+        env: &mut Env,
+        route: Route,
+        line: usize,
+        key: u64,
+        share: Ratio,
+    ) {
+        let key = mix(key, env.hosts.link_identity(route));
+        let is_open = |e: &Endpoint| e.is_intact() && !e.is_closed();
+        for end in 0..self.ends.len() {
+            let e = &self.ends[end];
+            let peer = e.peer;
+            let dialled = peer == end + 1 && e.route() == route && e.style == Style::Stream;
+            if dialled
+                && (is_open(e) || is_open(&self.ends[peer]))
+                && env
+                    .draws
+                    .stream("connection_reset", key, mix(e.number, env.now()))
+                    .chance(share.0)
+            {
+                env.faults.add_effects(line, 1);
+                self.on_reset(env, end);
+                self.on_reset(env, peer);
+            }
+        }
+    }
+
+    pub fn slow_link(&mut self, route: Route, line: usize, slowdown: Slowdown) {
+        self.links[route].slow(line, slowdown);
+    }
+
+    pub fn unslow_link(&mut self, route: Route, line: usize) {
+        self.links[route].unslow(line);
+    }
+
+    /// The link loses this share of its packets, until `until` at the latest.
+    pub fn begin_loss(&mut self, route: Route, line: usize, share: Ratio, until: Time) {
+        self.links[route].begin_loss(line, share, until);
+    }
+
+    pub fn end_loss(&mut self, route: Route, line: usize) {
+        self.links[route].end_loss(line);
+    }
+}

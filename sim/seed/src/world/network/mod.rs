@@ -1,0 +1,180 @@
+//! The network: directed links, and the connections and listeners on them.
+//!
+//! A sender has at most a window of bytes in flight, counted until the receiving node has read them. A cut
+//! link or a host without power drops messages, and the sending kernel retransmits them. A dead process on a
+//! live machine answers with a reset. A machine without power answers nothing, so its peers stay half-open
+//! until they send.
+//!
+//! Not modelled: acknowledgements (the window opens immediately). Messages that were still waiting for the
+//! link's bandwidth when their machine lost power arrive all the same.
+
+mod close;
+mod dial;
+mod endpoint;
+mod link;
+mod link_faults;
+mod message_faults;
+mod per_link;
+mod reader;
+mod receive;
+mod replay;
+mod retransmit;
+mod send;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{Error, ErrorKind};
+
+use host::arm::Ticket;
+use host::unit::{Ratio, nanos};
+
+use super::due::NetworkEvent;
+use super::env::Env;
+use super::packet::Port;
+use crate::model::link::{Link as LinkModel, LinkLaw};
+use endpoint::Endpoint;
+use link::{Link, Route};
+pub(crate) use link::{MessageFault, MessageFaultKind, Slowdown};
+use per_link::PerLink;
+use reader::Reader;
+
+struct Listener {
+    id: u64,
+    /// Endpoints that have not been accepted.
+    backlog: VecDeque<usize>,
+    acceptors: VecDeque<Ticket>,
+}
+
+/// The links, connections and listeners of all hosts.
+#[derive(Default)]
+pub(crate) struct Network {
+    links: PerLink<Link>,
+    /// A connection is two consecutive endpoints, the dialler's first. None is ever removed.
+    ends: Vec<Endpoint>,
+    listeners: BTreeMap<(usize, Port), Listener>,
+    last_listener: u64,
+    /// By host.
+    readers: Vec<Reader>,
+    /// The number of [`MessageFault`]s on all links.
+    message_faults: usize,
+    /// The message classes that such faults name.
+    classes: Vec<String>,
+    buffered_bytes: u64,
+}
+
+impl Network {
+    pub(super) fn new(env: &Env) -> Network {
+        let hardware = &env.profile.hardware;
+        let law = LinkLaw {
+            latency: hardware.link_latency.clone(),
+            bandwidth: hardware.link_bandwidth,
+            loss: Ratio(0),
+            retransmit_ns: nanos(hardware.link_retransmit),
+            retransmit_max_ns: nanos(hardware.link_retransmit_max),
+        };
+        let hosts = env.hosts.len();
+        Network {
+            links: PerLink::new(hosts, Link::new(law), |link| Link::new(link.model().law.clone())),
+            readers: (0..hosts).map(|_| Reader::default()).collect(),
+            ..Network::default()
+        }
+    }
+
+    #[inline]
+    pub(super) fn handle(&mut self, env: &mut Env, event: NetworkEvent) {
+        match event {
+            NetworkEvent::DialTimeout(ticket) => {
+                let error = Error::new(ErrorKind::TimedOut, "no answer in time");
+                env.scheduler.complete(ticket, Err(error));
+            }
+            NetworkEvent::Refused(ticket) => {
+                let error = Error::new(ErrorKind::ConnectionRefused, "nobody listens");
+                env.scheduler.complete(ticket, Err(error));
+            }
+            NetworkEvent::Syn(syn) => self.on_syn(env, syn),
+            NetworkEvent::SynAck { ticket, end, attempt } => {
+                self.on_syn_ack(env, ticket, end, attempt);
+            }
+            NetworkEvent::Arrive { end, packet } => self.on_arrival(env, end, packet),
+            NetworkEvent::Retransmit { end } => self.on_retransmit_timer(env, end),
+            NetworkEvent::WindowProbe { end } => self.on_window_probe(env, end),
+            NetworkEvent::Reset { end } => self.on_reset(env, end),
+            NetworkEvent::Replay { end, line } => self.on_replay(env, end, line),
+            NetworkEvent::Readable { end, epoch } => self.on_readable(env, end, epoch),
+        }
+    }
+
+    /// The bytes of all messages that are in flight or in a queue.
+    pub(super) fn buffered_bytes(&self) -> u64 {
+        self.buffered_bytes
+    }
+
+    pub fn link(&self, route: Route) -> &LinkModel {
+        self.links[route].model()
+    }
+
+    /// Whether nothing that is sent over the link now arrives before a fault ends.
+    pub fn is_silent(&self, route: Route) -> bool {
+        self.links[route].is_silent()
+    }
+
+    /// Whether some node does not hear another, at least on their existing connections.
+    pub fn any_node_is_unheard(&self, env: &Env) -> bool {
+        let unheard = |link: &Link| link.is_silent() || link.has_forgotten_connections();
+        env.hosts.nodes().any(|from| env.hosts.nodes().any(|to| unheard(&self.links[(from, to)])))
+    }
+
+    pub(super) fn peer_host(&self, end: usize) -> usize {
+        self.ends[end].peer_host
+    }
+
+    /// The number of messages that wait to be read at an endpoint.
+    pub fn inbox_len(&self, end: usize) -> usize {
+        self.ends[end].inbox.len()
+    }
+
+    /// The faults on a link, for people; empty if there are none.
+    pub(super) fn describe_link_faults(&self, route: Route) -> String {
+        self.links[route].describe_faults()
+    }
+
+    /// A host's open connections by peer: their number, the bytes in flight, and the messages that wait.
+    pub(super) fn describe_connections(
+        &self,
+        env: &Env,
+        host: usize,
+    ) -> Vec<(String, u64, u64, u64)> {
+        let mut peers: BTreeMap<usize, (u64, u64, u64)> = BTreeMap::new();
+        for end in self.ends.iter().filter(|end| end.host == host && !end.dead) {
+            let (count, bytes, messages) = peers.entry(end.peer_host).or_default();
+            *count += 1;
+            *bytes += end.in_flight;
+            *messages += (end.send_queue.len() + end.retransmit_queue.len()) as u64;
+        }
+        let named = |(peer, (count, bytes, messages)): (usize, _)| {
+            (env.hosts[peer].name().to_string(), count, bytes, messages)
+        };
+        peers.into_iter().map(named).collect()
+    }
+
+    #[cfg(test)]
+    pub fn message_faults(&self) -> usize {
+        self.message_faults
+    }
+
+    #[cfg(test)]
+    pub fn reads_slowly(&self, host: usize) -> bool {
+        self.readers[host].is_slow()
+    }
+
+    /// Whether something that is sent now gets to the other machine.
+    fn is_reachable(&self, env: &Env, route: Route) -> bool {
+        env.hosts[route.1].is_powered() && !self.is_silent(route)
+    }
+
+    /// Whether what this endpoint sends now is carried, if only to where a fault holds it.
+    fn is_carried(&self, env: &Env, end: usize) -> bool {
+        let e = &self.ends[end];
+        let open = env.hosts[e.peer_host].is_powered() && !self.link(e.route()).is_cut();
+        open && e.forgotten.is_empty()
+    }
+}

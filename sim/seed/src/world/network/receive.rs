@@ -1,0 +1,164 @@
+//! The receiving side of connections.
+//!
+//! A message goes to the task that waits for it, or into the inbox; its sender's window opens once the node
+//! has read it. Where a fault slows the reader, messages stay in the inbox until the process reaches them, so
+//! the window fills and the sender waits. An endpoint that is gone answers with a reset.
+//!
+//! Not modelled: a receive buffer; the window is the only bound on the inbox.
+
+use host::arm::{Done, Ticket};
+use host::unit::Rate;
+use host::{Chunks, Facts};
+
+use super::Network;
+use super::endpoint::show_step;
+use crate::observe::Step;
+use crate::world::env::Env;
+use crate::world::packet::Packet;
+use crate::world::scheduler::Waits;
+
+/// The bytes of a message that enter the digest; the indices, lengths and checksums in them cover the rest.
+const HEAD_BYTES: usize = 96;
+
+impl Network {
+    pub(super) fn on_arrival(&mut self, env: &mut Env, end: usize, packet: Packet) {
+        let now = env.now();
+        let bytes = packet.bytes();
+        self.buffered_bytes -= bytes;
+        env.stats.count_packet(bytes);
+        env.digest.add(|buffer| {
+            Facts::new(buffer).num(now).num(end as u64).num(bytes);
+            if let Packet::Message(class, body, _) = &packet {
+                buffer.extend_from_slice(class.0.as_bytes());
+                let head = body.part(0).map_or(&[][..], |head| head);
+                buffer.extend_from_slice(&head[..head.len().min(HEAD_BYTES)]);
+            }
+        });
+        show_step(env, &packet, Step::Arrived);
+        let e = &mut self.ends[end];
+        if !e.is_intact() || e.read_closed {
+            show_step(env, &packet, Step::Lost("its connection had ended at the other side"));
+        } else if let Packet::Message(_, _, number) = packet {
+            env.observation.unread(end, number);
+        }
+        if e.dead || e.is_closed() {
+            return self.send_reset(env, end);
+        }
+        if e.error.is_some() {
+            // The first reset may have been lost, and an endpoint that timed out has sent none.
+            let peer = e.peer;
+            if self.ends[peer].is_intact() {
+                self.send_reset(env, end);
+            }
+            return;
+        }
+        match packet {
+            Packet::Fin => {
+                e.eof = true;
+                if let Some(ticket) = e.receiver.take_if(|_| e.inbox.is_empty()) {
+                    env.scheduler.complete(ticket, Ok(Done::Frame(None)));
+                }
+            }
+            Packet::Message(_, body, _) => self.receive(env, end, body, bytes),
+        }
+    }
+
+    /// A message of `bytes` bytes arrives at an intact endpoint.
+    #[inline]
+    fn receive(&mut self, env: &mut Env, end: usize, body: Chunks, bytes: u64) {
+        let e = &mut self.ends[end];
+        // A connection that gets an answer is not replayed.
+        e.replay.take_if(|replay| !replay.scheduled);
+        if e.read_closed {
+            return self.open_window(env, end, bytes);
+        }
+        let reader = &mut self.readers[e.host];
+        if reader.is_slow() {
+            env.faults.count_effect(reader.slowed_by());
+            reader.schedule_read(env, end, bytes);
+        } else if let Some(ticket) = e.receiver.take() {
+            env.scheduler.complete(ticket, Ok(Done::Frame(Some(body))));
+            return self.open_window(env, end, bytes);
+        } else if e.inbox.is_empty() {
+            e.unread_since = env.now();
+        }
+        self.buffered_bytes += bytes;
+        e.inbox.push_back(body);
+    }
+
+    /// The node has read `bytes` bytes at this endpoint, so its peer may send as many more.
+    pub(super) fn open_window(&mut self, env: &mut Env, end: usize, bytes: u64) {
+        self.ends[end].unread_since = env.now();
+        let peer = self.ends[end].peer;
+        let sender = &mut self.ends[peer];
+        sender.in_flight = sender.in_flight.saturating_sub(bytes);
+        self.flush(env, peer);
+    }
+
+    /// A request for the next message.
+    pub fn submit_recv(&mut self, env: &mut Env, host: usize, end: usize) -> Ticket {
+        let e = &mut self.ends[end];
+        let may_read = e.readable > 0 || !self.readers[e.host].is_slow();
+        if let Some(body) = e.inbox.pop_front_if(|_| may_read) {
+            e.readable = e.readable.saturating_sub(1);
+            let bytes = body.len();
+            self.buffered_bytes -= bytes;
+            self.open_window(env, end, bytes);
+            return env.scheduler.completed(host, Ok(Done::Frame(Some(body))));
+        }
+        if let Some(kind) = e.error {
+            return env.scheduler.completed(host, Err(kind.into()));
+        }
+        if e.eof && e.inbox.is_empty() {
+            return env.scheduler.completed(host, Ok(Done::Frame(None)));
+        }
+        *e.receiver.insert(env.scheduler.request(host, Waits::Recv(end)))
+    }
+
+    pub(in crate::world) fn cancel_recv(&mut self, end: usize, ticket: Ticket) {
+        self.ends[end].receiver.take_if(|receiver| *receiver == ticket);
+    }
+
+    /// A slow reader reaches the next message of this endpoint.
+    pub(super) fn on_readable(&mut self, env: &mut Env, end: usize, epoch: u64) {
+        let e = &mut self.ends[end];
+        if self.readers[e.host].epoch() == epoch && !e.dead {
+            e.readable += 1;
+            self.wake_receiver(env, end);
+        }
+    }
+
+    /// Gives the first message of the inbox to the task that waits for it.
+    fn wake_receiver(&mut self, env: &mut Env, end: usize) {
+        let e = &mut self.ends[end];
+        let Some(ticket) = e.receiver else { return };
+        let Some(body) = e.inbox.pop_front() else { return };
+        e.receiver = None;
+        e.readable = e.readable.saturating_sub(1);
+        let bytes = body.len();
+        self.buffered_bytes -= bytes;
+        env.scheduler.complete(ticket, Ok(Done::Frame(Some(body))));
+        self.open_window(env, end, bytes);
+    }
+
+    /// Limits the rate at which the host's process reads, for a line of the plan, or ends that with `None`.
+    /// When the last limit ends, everything is readable immediately.
+    pub fn set_read_rate(&mut self, env: &mut Env, host: usize, line: usize, rate: Option<Rate>) {
+        self.readers[host].set_rate(env.now(), line, rate);
+        for end in 0..self.ends.len() {
+            let e = &mut self.ends[end];
+            if e.host != host || e.inbox.is_empty() {
+                continue;
+            }
+            let reader = &mut self.readers[host];
+            if reader.is_slow() {
+                for body in e.inbox.iter().skip(e.readable) {
+                    reader.schedule_read(env, end, body.len());
+                }
+            } else {
+                e.readable = 0;
+                self.wake_receiver(env, end);
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Replayed connections: the beginning of a stream arrives a second time, as a new connection.
+//!
+//! No stream delivers a byte twice, because of its sequence numbers. But what a client sent first can arrive
+//! again: from a proxy that saw no answer and retries on another connection, or as early data of TCP Fast Open
+//! or TLS 1.3. The listener accepts the replay, which sends its messages and closes; an answer gets a reset.
+//!
+//! Only a connection that ended unanswered is replayed. The replay of an answered request could do what its
+//! client was told had certainly not been done, and no protocol over streams withstands that.
+//!
+//! Not modelled: replays of what listeners send, and of replays. Source: RFC 7413 section 6.3, RFC 8446
+//! section 8.
+
+use host::Style;
+use host::arm::Close;
+
+use super::Network;
+use super::endpoint::Replay;
+use super::link::MessageFaultKind;
+use crate::draw::mix;
+use crate::world::due::NetworkEvent;
+use crate::world::env::Env;
+use crate::world::packet::{Packet, Port};
+
+/// The most messages that are replayed.
+const MESSAGES_MAX: usize = 64;
+
+impl Network {
+    /// Samples whether a new stream may be replayed, keyed by its link and its number.
+    pub(super) fn maybe_record_for_replay(&mut self, env: &Env, end: usize, port: Port) {
+        let e = &mut self.ends[end];
+        let link = env.hosts.link_identity(e.route());
+        for fault in self.links[e.route()].message_faults().all() {
+            let MessageFaultKind::Duplicate { share, within_ns } = fault.kind else { continue };
+            let mut rng = env.draws.stream("frames_duplicated", mix(fault.key, link), e.number);
+            if rng.chance(share.0) {
+                let after = 1 + rng.below(within_ns.max(1));
+                let messages = Vec::new();
+                let replay = Replay { port, messages, line: fault.line, after, scheduled: false };
+                e.replay = Some(Box::new(replay));
+                return;
+            }
+        }
+    }
+
+    pub(super) fn record_for_replay(&mut self, end: usize, packet: &Packet) {
+        if let (Some(replay), Packet::Message(class, body, _)) =
+            (&mut self.ends[end].replay, packet)
+            && replay.messages.len() < MESSAGES_MAX
+        {
+            replay.messages.push((*class, body.clone()));
+        }
+    }
+
+    /// The connection has ended at this endpoint: schedules its replay, if it has one.
+    pub(super) fn schedule_replay(&mut self, env: &mut Env, end: usize) {
+        if let Some(replay) = &mut self.ends[end].replay
+            && !std::mem::replace(&mut replay.scheduled, true)
+        {
+            env.scheduler
+                .schedule_in(replay.after, NetworkEvent::Replay { end, line: replay.line });
+        }
+    }
+
+    /// Replays a connection, if its fault still lasts and the listener can be reached.
+    pub(super) fn on_replay(&mut self, env: &mut Env, end: usize, line: usize) {
+        let route = self.ends[end].route();
+        let Some(replay) = self.ends[end].replay.take() else { return };
+        let lasts = self.links[route].message_faults().has(line);
+        let heard = self.is_listening(env, route.1, replay.port) && self.is_reachable(env, route);
+        if replay.messages.is_empty() || !lasts || !heard {
+            return;
+        }
+        env.note("ghost", end as u64, replay.messages.len() as u64);
+        env.faults.add_effects(line, replay.messages.len() as u64);
+        let copy = self.connect(env, route, replay.port, Style::Stream);
+        self.ends[copy].read_closed = true;
+        for (class, body) in replay.messages {
+            let packet = self.ends[copy].packet(env, class, body);
+            self.send_on_stream(env, copy, packet);
+        }
+        self.close(env, copy, Close::Half);
+    }
+}

@@ -1,0 +1,175 @@
+//! The sending side of connections: from a node's message through the window onto the link.
+
+use host::arm::{Done, Ticket};
+use host::{Chunks, Class, Style, TrySendError};
+
+use super::Network;
+use super::endpoint::show_step;
+use super::link::Parked;
+use crate::Time;
+use crate::model::link::{Fate, Link as LinkModel};
+use crate::observe::Step;
+use crate::world::due::NetworkEvent;
+use crate::world::env::Env;
+use crate::world::packet::Packet;
+use crate::world::scheduler::Waits;
+
+impl Network {
+    /// A request that completes when the window has had room for the message.
+    pub fn submit_send(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        end: usize,
+        class: Class,
+        body: Chunks,
+    ) -> Ticket {
+        if let Some(kind) = self.ends[end].send_error() {
+            return env.scheduler.completed(host, Err(kind.into()));
+        }
+        let Some(body) = self.send_now(env, end, class, body) else {
+            return env.scheduler.completed(host, Ok(Done::Unit));
+        };
+        let packet = self.ends[end].packet(env, class, body);
+        let ticket = env.scheduler.request(host, Waits::Send(end));
+        self.buffered_bytes += packet.bytes();
+        self.ends[end].send_queue.push_back((Some(ticket), packet));
+        self.arm_window_probe(env, end);
+        ticket
+    }
+
+    pub fn try_send(
+        &mut self,
+        env: &mut Env,
+        end: usize,
+        class: Class,
+        body: Chunks,
+    ) -> Result<(), TrySendError> {
+        if self.ends[end].send_error().is_some() {
+            return Err(TrySendError::Closed);
+        }
+        self.send_now(env, end, class, body).map_or(Ok(()), |_| Err(TrySendError::Full))
+    }
+
+    /// Sends a message, or returns it if it has to wait for the window.
+    fn send_now(
+        &mut self,
+        env: &mut Env,
+        end: usize,
+        class: Class,
+        body: Chunks,
+    ) -> Option<Chunks> {
+        if self.message_faults > 0 && self.is_filtered(env, end, class) {
+            let packet = self.ends[end].packet(env, class, body);
+            show_step(env, &packet, Step::Lost("a fault dropped it for its class"));
+            return None;
+        }
+        let e = &self.ends[end];
+        if e.style == Style::Datagram {
+            let packet = e.packet(env, class, body);
+            self.transmit_datagram(env, end, packet);
+            return None;
+        }
+        if !e.send_queue.is_empty() || !e.window_has_room(env, body.len()) {
+            return Some(body);
+        }
+        let packet = e.packet(env, class, body);
+        self.send_on_stream(env, end, packet);
+        None
+    }
+
+    /// Sends the queued packets that the window has room for.
+    pub(super) fn flush(&mut self, env: &mut Env, end: usize) {
+        while let Some((_, packet)) = self.ends[end].send_queue.front() {
+            if !self.ends[end].window_has_room(env, packet.bytes()) {
+                return;
+            }
+            let (ticket, packet) = self.ends[end].send_queue.pop_front().expect("peeked");
+            self.buffered_bytes -= packet.bytes();
+            self.send_on_stream(env, end, packet);
+            if let Some(ticket) = ticket {
+                env.scheduler.complete(ticket, Ok(Done::Unit));
+            }
+        }
+    }
+
+    /// Charges a packet to the window, and sends it.
+    pub(super) fn send_on_stream(&mut self, env: &mut Env, end: usize, packet: Packet) {
+        self.ends[end].in_flight += packet.bytes();
+        if self.ends[end].replay.is_some() {
+            self.record_for_replay(end, &packet);
+        }
+        self.transmit_in_order(env, end, packet);
+    }
+
+    /// Transmits a packet of a stream, or queues it after those that wait for retransmission.
+    pub(super) fn transmit_in_order(&mut self, env: &mut Env, end: usize, packet: Packet) {
+        if self.ends[end].retransmit_queue.is_empty() {
+            self.transmit(env, end, packet);
+        } else {
+            self.retransmit_later(env, end, packet);
+        }
+    }
+
+    pub(super) fn transmit(&mut self, env: &mut Env, end: usize, mut packet: Packet) {
+        if !self.is_carried(env, end) {
+            return self.retransmit_later(env, end, packet);
+        }
+        let route = self.ends[end].route();
+        let link = &mut self.links[route];
+        if link.is_held() {
+            return self.park(env, end, packet);
+        }
+        let timeout_ns = self.ends[end].timeout_ns(env);
+        match link.transmit(env, route, packet.bytes(), timeout_ns) {
+            Some(Fate::Arrives(at)) => {
+                let late = match self.message_faults {
+                    0 => 0,
+                    _ => self.inject_into_stream(env, end, &mut packet),
+                };
+                let at = LinkModel::in_order(at, late, self.ends[end].last_arrival);
+                self.ends[end].last_arrival = at;
+                self.schedule_arrival(env, end, at, packet);
+            }
+            Some(Fate::Held | Fate::Lost) => self.retransmit_later(env, end, packet),
+            None => self.retransmit_until_timeout(env, end, packet),
+        }
+    }
+
+    pub(super) fn transmit_datagram(&mut self, env: &mut Env, end: usize, packet: Packet) {
+        let route = self.ends[end].route();
+        if !self.is_carried(env, end) {
+            show_step(env, &packet, Step::Lost("the link was cut, or the host had no power"));
+            return self.links[route].count_blocked(env, self.ends[end].forgotten.latest());
+        }
+        if self.links[route].is_held() {
+            return self.park(env, end, packet);
+        }
+        match self.links[route].transmit_datagram(env, route, packet.bytes()) {
+            Fate::Arrives(at) if self.message_faults > 0 => {
+                self.inject_into_datagram(env, end, at, packet);
+            }
+            Fate::Arrives(at) => self.deliver_datagram(env, end, at, packet),
+            Fate::Held | Fate::Lost => show_step(env, &packet, Step::Lost("the link lost it")),
+        }
+    }
+
+    pub(super) fn deliver_datagram(&mut self, env: &mut Env, end: usize, at: Time, packet: Packet) {
+        self.ends[end].last_arrival = self.ends[end].last_arrival.max(at);
+        self.schedule_arrival(env, end, at, packet);
+    }
+
+    fn schedule_arrival(&mut self, env: &mut Env, end: usize, at: Time, packet: Packet) {
+        self.buffered_bytes += packet.bytes();
+        env.scheduler.schedule(at, NetworkEvent::Arrive { end: self.ends[end].peer, packet });
+    }
+
+    /// Leaves a packet with a link that a fault holds.
+    fn park(&mut self, env: &mut Env, end: usize, packet: Packet) {
+        show_step(env, &packet, Step::Held);
+        let link = &mut self.links[self.ends[end].route()];
+        link.count_blocked(env, None);
+        self.buffered_bytes += packet.bytes();
+        link.park(Parked::Packet(end, packet));
+    }
+}

@@ -1,0 +1,127 @@
+//! A task of a host.
+
+use std::sync::Arc;
+use std::task::Waker;
+
+use host::arm::{BoxFuture, Ticket};
+
+use crate::Time;
+use crate::world::observation::Tap;
+
+/// What is needed to poll a task.
+pub(crate) struct Body {
+    pub future: BoxFuture,
+    pub waker: Waker,
+    /// Only in an observed run.
+    pub tap: Option<Arc<Tap>>,
+}
+
+/// A task. Its entry outlives it, so ids are never reused.
+#[derive(Default)]
+pub(crate) struct Task {
+    host: usize,
+    thread: u32,
+    thread_name: &'static str,
+    name: &'static str,
+    /// `None` during its poll and after its end.
+    body: Option<Body>,
+    done: bool,
+    /// It was woken, and waits for its thread.
+    queued: bool,
+    woken_by_kernel: bool,
+    joiners: Vec<Ticket>,
+    /// The line of the plan that makes its next poll panic.
+    panic_line: Option<usize>,
+    /// The virtual second of its last poll, and its polls in that second.
+    second: Time,
+    polls: u64,
+}
+
+impl Task {
+    pub(super) fn new(
+        host: usize,
+        (thread, thread_name): (u32, &'static str),
+        name: &'static str,
+        body: Body,
+    ) -> Task {
+        Task { host, thread, thread_name, name, body: Some(body), ..Task::default() }
+    }
+
+    pub fn host(&self) -> usize {
+        self.host
+    }
+
+    pub fn thread(&self) -> u32 {
+        self.thread
+    }
+
+    pub fn thread_name(&self) -> &'static str {
+        self.thread_name
+    }
+
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.done
+    }
+
+    pub fn take_body(&mut self) -> Option<Body> {
+        self.body.take()
+    }
+
+    /// Takes back the future after a poll that returned `Pending`.
+    pub fn put_body(&mut self, body: Body) {
+        self.body = Some(body);
+    }
+
+    /// Counts a poll. Returns the number of polls in this virtual second.
+    #[inline]
+    pub fn count_poll(&mut self, now: Time) -> u64 {
+        let second = now / 1_000_000_000;
+        if self.second != second {
+            self.second = second;
+            self.polls = 0;
+        }
+        self.polls += 1;
+        self.polls
+    }
+
+    /// Makes the next poll panic, for a line of the plan.
+    pub fn inject_panic(&mut self, line: usize) {
+        self.panic_line = Some(line);
+    }
+
+    pub fn take_injected_panic(&mut self) -> Option<usize> {
+        self.panic_line.take()
+    }
+
+    pub(super) fn cancel_injected_panic(&mut self, line: usize) {
+        self.panic_line.take_if(|own| *own == line);
+    }
+
+    /// Sets whether the task waits for its thread. Returns whether it did before.
+    pub(in crate::world) fn set_queued(&mut self, queued: bool) -> bool {
+        std::mem::replace(&mut self.queued, queued)
+    }
+
+    /// The kernel wakes the task, not another task, so its next poll pays no wake-up latency.
+    pub(in crate::world) fn set_woken_by_kernel(&mut self) {
+        self.woken_by_kernel = true;
+    }
+
+    pub(in crate::world) fn take_woken_by_kernel(&mut self) -> bool {
+        std::mem::take(&mut self.woken_by_kernel)
+    }
+
+    pub(super) fn add_joiner(&mut self, ticket: Ticket) {
+        self.joiners.push(ticket);
+    }
+
+    /// Marks the task as ended. Returns the requests that join it.
+    pub(super) fn finish(&mut self) -> Vec<Ticket> {
+        self.done = true;
+        std::mem::take(&mut self.joiners)
+    }
+}

@@ -1,0 +1,104 @@
+//! Describes the state of all owners for people. Nothing here changes the run or enters the digest.
+
+use std::collections::BTreeMap;
+
+use super::World;
+use super::scheduler::{Waiting, Waits};
+use super::sight::{HostSight, LastEvents, Sight};
+
+impl World {
+    /// Every task that waits, and for what.
+    pub(crate) fn waiters(&self) -> Vec<String> {
+        let describe = |request: Waiting| {
+            let host = self.env.hosts[request.host].name();
+            let task = self.env.scheduler.task_name(request.task);
+            format!("{host}/{task} waits for {}", awaited(self, request))
+        };
+        self.env.scheduler.waiting().map(describe).collect()
+    }
+
+    /// The state of all hosts and links now.
+    pub(crate) fn sight(&self, phase: &str, last_events: &LastEvents) -> Sight {
+        let mut waits: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+        for request in self.env.scheduler.waiting() {
+            waits.entry(request.task).or_default().push(awaited(self, request));
+        }
+        let all = 0..self.env.hosts.len();
+        let hosts = all.clone().map(|host| host_sight(self, host, &waits, last_events)).collect();
+        let name = |host: usize| self.env.hosts[host].name().to_string();
+        let mut links = Vec::new();
+        for from in all.clone() {
+            for to in all.clone().filter(|to| *to != from) {
+                let faults = self.network.describe_link_faults((from, to));
+                if !faults.is_empty() {
+                    links.push((name(from), name(to), faults));
+                }
+            }
+        }
+        Sight { at: self.now(), phase: phase.to_string(), hosts, links }
+    }
+}
+
+fn awaited(world: &World, request: Waiting) -> String {
+    let peer = |end| world.env.hosts[world.network.peer_host(end)].name();
+    match request.waits {
+        Waits::Recv(end) => format!("a frame from {}", peer(end)),
+        Waits::Send(end) => format!("room to send to {}", peer(end)),
+        Waits::Hold(thread) | Waits::Block(thread) => {
+            format!("the thread {}", world.cpus.thread_name(request.host, thread))
+        }
+        Waits::Join(task) => format!("task {}", world.env.scheduler.task_name(task)),
+        Waits::Sleep(_) => "its alarm".into(),
+        Waits::Disk => "the disk".into(),
+        Waits::Dial => "a connection".into(),
+        Waits::Accept => "somebody to connect".into(),
+        Waits::Collection => "the collection it asked for".into(),
+        Waits::Stop => "being asked to stop".into(),
+    }
+}
+
+fn host_sight(
+    world: &World,
+    host: usize,
+    waits: &BTreeMap<u64, Vec<String>>,
+    last_events: &LastEvents,
+) -> HostSight {
+    let env = &world.env;
+    let machine = &env.hosts[host];
+    let state = match machine {
+        m if m.has_refused() => "refuses",
+        m if !m.is_powered() => "dark",
+        m if !m.is_live() => "down",
+        m if m.is_paused() => "paused",
+        m if m.is_collecting() => "collecting",
+        _ => "up",
+    };
+    let mut tasks: BTreeMap<(String, String, String), u64> = BTreeMap::new();
+    for id in env.scheduler.tasks_of(host) {
+        let task = env.scheduler.task(id);
+        let what = waits.get(&id).map_or(String::new(), |all| all.join(", "));
+        let key = (task.thread_name().to_string(), task.name().to_string(), what);
+        *tasks.entry(key).or_default() += 1;
+    }
+    let now = env.now();
+    let heap = world.memory.heap(host);
+    let events = last_events.range((host, "", "")..).take_while(|((h, _, _), _)| *h == host);
+    HostSight {
+        name: machine.name().to_string(),
+        boots: machine.boot(),
+        state,
+        clock: (world.clocks[host].model().mono(now).0, world.clocks.wall_error_ns(now, host)),
+        tasks: tasks.into_iter().map(|((a, b, c), n)| (a, b, c, n)).collect(),
+        files: world.storage.disk(host).describe_files(),
+        connections: world.network.describe_connections(env, host),
+        memory: (heap.live(), heap.garbage(), heap.peak()),
+        claims: (heap.claimed().into_iter())
+            .map(|(what, (bytes, count))| (what.to_string(), bytes, count))
+            .collect(),
+        said: events
+            .map(|((_, source, word), (at, text))| {
+                (source.to_string(), word.to_string(), *at, text.clone())
+            })
+            .collect(),
+    }
+}

@@ -1,0 +1,167 @@
+//! A block device: its queue of jobs, and the faults that stall or slow it. Of several slowdowns the worst
+//! counts.
+
+use std::collections::BTreeMap;
+
+use host::arm::{Done, Ticket};
+
+use crate::Time;
+use crate::event::KernelEvent;
+use crate::model::MILLION;
+use crate::model::files::{FileNo, SyncMark};
+use crate::model::overlaps::Overlaps;
+use crate::model::share::Share;
+use crate::world::due::Due;
+use crate::world::env::Env;
+
+/// How long a device serves one class before the next has its turn.
+const QUANTUM_NS: Time = 500_000;
+
+/// An operation on a device.
+pub(super) struct Job {
+    pub host: usize,
+    /// 0 for the directory.
+    pub file: FileNo,
+    /// The dirty bytes that it writes.
+    pub bytes: u64,
+    pub kind: JobKind,
+}
+
+pub(super) enum JobKind {
+    Fsync {
+        ticket: Ticket,
+        boot: u32,
+        mark: SyncMark,
+    },
+    DirFsync {
+        ticket: Ticket,
+        boot: u32,
+        mark: SyncMark,
+    },
+    Read {
+        ticket: Ticket,
+        offset: u64,
+        len: u64,
+        direct: bool,
+    },
+    /// A write that waits because the page cache is over its dirty limit, and its outcome.
+    Throttled {
+        ticket: Ticket,
+        done: Done,
+    },
+    /// Background writeback, which no task waits for.
+    Writeback,
+}
+
+/// A block device.
+#[derive(Default)]
+pub(crate) struct Device {
+    /// Keyed by host, class and lane.
+    share: Share<(usize, &'static str, u64)>,
+    /// The number of files that it serves concurrently.
+    lanes: u64,
+    jobs: BTreeMap<u64, Job>,
+    /// When its next event is scheduled.
+    armed: Option<Time>,
+    stalls: u32,
+    stalled_at: Time,
+    /// The last line that stalled it.
+    stalled_by: usize,
+    /// Factors.
+    slowdowns: Overlaps<u64>,
+}
+
+impl Device {
+    pub(super) fn new(lanes: u64) -> Device {
+        Device { share: Share::new(lanes as u32, QUANTUM_NS), lanes, ..Device::default() }
+    }
+
+    pub(super) fn submit(
+        &mut self,
+        env: &mut Env,
+        id: u64,
+        class: &'static str,
+        demand_ns: Time,
+        job: Job,
+    ) {
+        env.faults.count_effect((self.stalls > 0).then_some(self.stalled_by));
+        env.faults.count_effect(self.slowdowns.latest());
+        self.share.submit(env.now(), (job.host, class, job.file % self.lanes), id, demand_ns);
+        self.jobs.insert(id, job);
+    }
+
+    /// The ids of the jobs that have finished by `now`.
+    pub(super) fn advance(&mut self, now: Time) -> Vec<u64> {
+        let mut done = Vec::new();
+        self.share.advance(now, &mut done);
+        done
+    }
+
+    pub(super) fn take_job(&mut self, id: u64) -> Option<Job> {
+        self.jobs.remove(&id)
+    }
+
+    /// Schedules its next event, unless an earlier one is scheduled. `index` is its own.
+    pub(super) fn arm(&mut self, env: &mut Env, index: usize) {
+        if let Some(at) = self.share.next()
+            && self.armed.is_none_or(|armed| at < armed || armed <= env.now())
+        {
+            self.armed = Some(at);
+            env.scheduler.schedule(at, Due::Device(index));
+        }
+    }
+
+    pub(super) fn drop_jobs_of(&mut self, now: Time, host: usize) -> Vec<Job> {
+        let ids = self.share.drop_keys(now, |(owner, ..)| owner == host);
+        let dropped = ids.iter().filter_map(|id| self.jobs.remove(id)).collect();
+        assert!(self.jobs.values().all(|job| job.host != host), "a job outlived its host");
+        dropped
+    }
+
+    /// Stops all progress, for a line of the plan that hits `host`. Stalls nest.
+    pub fn stall(&mut self, env: &mut Env, host: usize, line: usize) {
+        self.stalls += 1;
+        self.stalled_by = line;
+        self.share.freeze(env.now());
+        env.faults.add_effects(line, self.jobs.len() as u64);
+        if self.stalls == 1 {
+            self.stalled_at = env.now();
+            env.outbox.push(host, KernelEvent::DiskStalled);
+        }
+    }
+
+    /// Undoes one stall. Returns whether there was one.
+    pub(super) fn unstall(&mut self, env: &mut Env, host: usize) -> bool {
+        if self.stalls == 0 {
+            return false;
+        }
+        let now = env.now();
+        self.stalls -= 1;
+        self.share.thaw(now);
+        if self.stalls == 0 {
+            self.armed = None;
+            env.outbox.push(host, KernelEvent::DiskGoesOn { ns: now - self.stalled_at });
+        }
+        true
+    }
+
+    pub(super) fn set_slowdown(&mut self, env: &mut Env, line: usize, factor: Option<u64>) {
+        if let Some(factor) = factor {
+            // A line that hits several hosts of a shared device slows each job once.
+            if !self.slowdowns.has(line) {
+                env.faults.add_effects(line, self.jobs.len() as u64);
+            }
+            self.slowdowns.put(line, factor);
+        } else {
+            self.slowdowns.take(line);
+        }
+        let worst = self.slowdowns.all().max().unwrap_or(1).clamp(1, MILLION);
+        self.share.set_speed(env.now(), (MILLION / worst) as u32);
+    }
+
+    /// In parts per million.
+    #[cfg(test)]
+    pub fn speed(&self) -> u32 {
+        self.share.speed()
+    }
+}

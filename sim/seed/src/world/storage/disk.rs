@@ -1,0 +1,443 @@
+//! The disk of one host: its files, its page cache, and the faults on them. How long an operation takes is
+//! the device's business.
+//!
+//! Of several capacity limits the lowest counts. Not modelled: other programs' files that grow gradually.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Error, ErrorKind, Result};
+
+use host::arm::Done;
+use host::unit::Size;
+use host::{Chunks, Class, OpenMode, Rng};
+
+use super::io_faults::{IoFaults, SECTOR, Trouble, io_error};
+use super::losses::Losses;
+use super::tearing::Tearing;
+use crate::Time;
+use crate::draw::Weather;
+use crate::event::KernelEvent;
+use crate::model::disk::{Cache, DiskLaw};
+use crate::model::files::{FileNo, Files, Survivor, SyncMark};
+use crate::model::latent::Cause;
+use crate::model::overlaps::Overlaps;
+use crate::world::due::Due;
+use crate::world::env::Env;
+
+/// What a power loss did to a disk.
+pub(crate) struct PowerLoss {
+    pub survivors: Vec<Survivor>,
+    pub lost_bytes: u64,
+    pub torn_sectors: u64,
+}
+
+/// The file system of a host.
+#[derive(Default)]
+pub(crate) struct Disk {
+    host: usize,
+    files: Files,
+    /// By handle.
+    open: BTreeMap<u64, FileNo>,
+    cache: Cache,
+    /// The files whose pages are in the cache.
+    cached: BTreeSet<FileNo>,
+    writeback_armed: bool,
+    fsync_jitter: Weather,
+    /// Bytes by class, over all boots.
+    written: BTreeMap<&'static str, u64>,
+    io_faults: IoFaults,
+    /// Capacities in bytes.
+    limits: Overlaps<u64>,
+    /// The files as they were when a line began, to be restored at its end.
+    backups: Vec<(usize, Files)>,
+    /// The lines that wiped it and have not ended.
+    wipes: Overlaps<()>,
+    losses: Losses,
+}
+
+/// File operations.
+impl Disk {
+    pub(super) fn new(host: usize, capacity: Size, law: &DiskLaw) -> Disk {
+        Disk {
+            host,
+            files: Files::new(capacity),
+            cache: Cache::new(law),
+            io_faults: IoFaults::new(host),
+            ..Disk::default()
+        }
+    }
+
+    pub fn files(&self) -> &Files {
+        &self.files
+    }
+
+    pub fn losses(&self) -> &Losses {
+        &self.losses
+    }
+
+    /// The bytes that were written under a class, over all boots.
+    pub fn written(&self, class: &str) -> u64 {
+        self.written.get(class).copied().unwrap_or(0)
+    }
+
+    /// For each file: its path, its length, its durable bytes and its dirty bytes.
+    pub(in crate::world) fn describe_files(&self) -> Vec<(String, u64, u64, u64)> {
+        let describe = |path: String| {
+            let file = self.files.find(&path)?;
+            let durable = self.files.durable_len(&path);
+            Some((path, self.files.len(file), durable, self.cache.dirty(file)))
+        };
+        self.files.list("").into_iter().filter_map(describe).collect()
+    }
+
+    pub(super) fn file(&self, handle: u64) -> Result<FileNo> {
+        let found = self.open.get(&handle).copied();
+        found.ok_or_else(|| Error::new(ErrorKind::NotConnected, "the file is closed"))
+    }
+
+    pub(super) fn open(&mut self, path: &str, mode: OpenMode, handle: u64) -> Result<FileNo> {
+        let file = self.files.open(path, mode)?;
+        self.open.insert(handle, file);
+        Ok(file)
+    }
+
+    /// Returns whether the handle was open.
+    pub(super) fn close(&mut self, handle: u64) -> bool {
+        self.open.remove(&handle).map(|file| self.files.close(file)).is_some()
+    }
+
+    pub(super) fn rename(&mut self, from: &str, to: &str) -> Result<()> {
+        self.files.rename(from, to)
+    }
+
+    pub fn remove(&mut self, path: &str) -> Result<()> {
+        if let Some(file) = self.files.find(path) {
+            self.cache.forget(file);
+        }
+        self.files.remove(path)
+    }
+
+    pub fn truncate(&mut self, handle: u64, len: u64) -> Result<()> {
+        self.files.truncate(self.file(handle)?, len)
+    }
+
+    pub fn file_len(&self, handle: u64) -> Result<u64> {
+        Ok(self.files.len(self.file(handle)?))
+    }
+
+    /// Returns the file, and the answer for the writer.
+    pub(super) fn append(
+        &mut self,
+        env: &mut Env,
+        handle: u64,
+        data: Chunks,
+    ) -> Result<(FileNo, Done)> {
+        let file = self.file(handle)?;
+        self.io_faults.check_write(env, &self.files, file)?;
+        let changes = usize::from(!data.is_empty());
+        let offset = self.files.append(file, data)?;
+        self.io_faults.divert_write(env, &mut self.files, file, changes);
+        Ok((file, Done::Number(offset)))
+    }
+
+    /// Returns the file, and the answer for the writer.
+    pub(super) fn write_at(
+        &mut self,
+        env: &mut Env,
+        handle: u64,
+        extents: &[(u64, Chunks)],
+    ) -> Result<(FileNo, Done)> {
+        let file = self.file(handle)?;
+        self.io_faults.check_write(env, &self.files, file)?;
+        self.files.write_at(file, extents)?;
+        let changes = extents.iter().filter(|(_, data)| !data.is_empty()).count();
+        self.io_faults.divert_write(env, &mut self.files, file, changes);
+        Ok((file, Done::Unit))
+    }
+
+    pub(super) fn count_failed_write(&self, env: &mut Env, kind: ErrorKind) {
+        env.faults.count_effect(self.limits.latest().filter(|_| kind == ErrorKind::StorageFull));
+    }
+
+    /// Returns the file if a read of this range succeeds.
+    pub(super) fn check_read(
+        &mut self,
+        env: &mut Env,
+        handle: u64,
+        offset: u64,
+        len: u64,
+    ) -> Result<FileNo> {
+        let file = self.file(handle)?;
+        if let Some(line) = self.files.unreadable(file, offset, len) {
+            env.faults.add_effects(line, 1);
+            self.losses.note_corrupt_read();
+            env.note("bad_sector", env.hosts.identity(self.host), file);
+            return Err(io_error());
+        }
+        self.io_faults.check_read(env, &self.files, file)?;
+        Ok(file)
+    }
+
+    /// Reads through the page cache. The data may be corrupt.
+    pub(super) fn read(&mut self, file: FileNo, offset: u64, len: u64) -> Chunks {
+        if self.files.meets_harm(file, offset, len) {
+            self.losses.note_corrupt_read();
+        }
+        self.files.read_at(file, offset, len)
+    }
+
+    /// Finishes a read that the device has served. Unless it is `direct`, the file is cached afterwards.
+    pub(super) fn read_from_device(
+        &mut self,
+        file: FileNo,
+        offset: u64,
+        len: u64,
+        direct: bool,
+    ) -> Chunks {
+        if direct {
+            return self.files.read_direct(file, offset, len);
+        }
+        self.cached.insert(file);
+        self.read(file, offset, len)
+    }
+
+    /// The random number for the duration of an fsync.
+    pub(super) fn sample_fsync(&mut self, env: &Env) -> u64 {
+        self.fsync_jitter.draw(&env.draws, "disk", env.hosts.identity(self.host), env.now())
+    }
+
+    pub(super) fn begin_fsync(&mut self, file: FileNo) -> SyncMark {
+        self.files.sync_begin(file)
+    }
+
+    pub(super) fn end_fsync(&mut self, env: &mut Env, file: FileNo, mark: SyncMark) -> Result<()> {
+        self.io_faults.end_fsync(env, &mut self.files, &mut self.losses, file, mark)
+    }
+
+    pub(super) fn begin_dir_fsync(&mut self) -> SyncMark {
+        self.files.sync_dir_begin()
+    }
+
+    pub(super) fn end_dir_fsync(&mut self, env: &mut Env, mark: SyncMark) {
+        self.io_faults.end_dir_fsync(env, &mut self.files, mark);
+    }
+
+    /// How long a device job of this host takes under its faults.
+    pub(super) fn prolong(&mut self, env: &mut Env, demand_ns: Time) -> Time {
+        self.io_faults.prolong(env, demand_ns)
+    }
+}
+
+/// The page cache.
+impl Disk {
+    pub(super) fn is_cached(&self, file: FileNo) -> bool {
+        self.cached.contains(&file)
+    }
+
+    /// Accounts for a write. Returns whether the cache is now over its dirty limit.
+    pub(super) fn add_dirty(
+        &mut self,
+        env: &mut Env,
+        file: FileNo,
+        bytes: u64,
+        class: Class,
+    ) -> bool {
+        self.cached.insert(file);
+        *self.written.entry(class.0).or_default() += bytes;
+        self.cache.wrote(env.now(), file, bytes);
+        self.arm_writeback(env);
+        self.cache.throttle().is_some()
+    }
+
+    /// Hands the file's dirty bytes to a device job. Returns how many there are.
+    pub(super) fn take_dirty(&mut self, file: FileNo) -> u64 {
+        self.cache.take(file)
+    }
+
+    /// A job with bytes from [`Disk::take_dirty`] has finished, or was dropped.
+    pub(super) fn end_device_write(&mut self, file: FileNo, bytes: u64) {
+        self.cache.landed(file, bytes);
+    }
+
+    pub(super) fn arm_writeback(&mut self, env: &mut Env) {
+        if !self.writeback_armed
+            && let Some(at) = self.cache.writeback_next(env.now())
+        {
+            self.writeback_armed = true;
+            env.scheduler.schedule(at, Due::Writeback(self.host));
+        }
+    }
+
+    /// The writeback timer expires: takes the dirty bytes of a file that is due, or sets the timer again.
+    pub(super) fn take_writeback(&mut self, env: &mut Env) -> Option<(FileNo, u64)> {
+        self.writeback_armed = false;
+        let Some(file) = self.cache.writeback_due(env.now()) else {
+            self.arm_writeback(env);
+            return None;
+        };
+        Some((file, self.cache.take(file)))
+    }
+}
+
+/// Boots, crashes and power losses.
+impl Disk {
+    pub(in crate::world) fn start_process(&mut self) {
+        self.losses.start_process();
+    }
+
+    pub(super) fn end_process(&mut self) {
+        self.open.clear();
+    }
+
+    /// The process has died, and the page cache survives.
+    pub(in crate::world) fn crash(&mut self, env: &mut Env) {
+        self.files.crash();
+        self.losses.collect(env, self.host, &mut self.files);
+    }
+
+    /// Loses the page cache, so that the damage which it hid surfaces. Of what was not fsynced, what `exact`
+    /// records survives, or else a sample from `rng`.
+    pub(in crate::world) fn lose_power(
+        &mut self,
+        env: &mut Env,
+        rng: &mut Rng,
+        exact: Option<&[Survivor]>,
+        tearing: Option<Tearing>,
+    ) -> PowerLoss {
+        self.cache.clear();
+        self.cached.clear();
+        self.files.settle(env.now());
+        let identity = env.hosts.identity(self.host);
+        let draws = env.draws;
+        let mut torn_sectors = 0;
+        let mut fates = tearing.map(|t| (t.sector, t.fates(draws, identity, &mut torn_sectors)));
+        let tear = fates.as_mut().map(|(sector, fates)| (*sector, fates as _));
+        let io_faults = &mut self.io_faults;
+        let survivors = match exact {
+            Some(record) => self.files.power_loss_exact(record, tear),
+            // Keeping nothing and keeping everything each find more bugs than a uniform share.
+            None => self.files.power_loss(
+                &mut |path, n| {
+                    let kept = match rng.below(4) {
+                        // Only what survives can be torn.
+                        0 | 1 if tearing.is_some() => n,
+                        0 | 1 => 0,
+                        2 => n,
+                        _ => rng.between(0, n),
+                    };
+                    if path.is_empty() { io_faults.dir_ops_kept(n).unwrap_or(kept) } else { kept }
+                },
+                tear,
+            ),
+        };
+        drop(fates);
+        // The survivor without a path counts directory operations instead of bytes.
+        let directory = survivors.iter().filter(|s| s.path.is_empty());
+        let names = directory.map(|s| s.dirty_bytes - s.kept_bytes).sum();
+        self.io_faults.count_lost_dir_ops(env, names);
+        self.losses.collect(env, self.host, &mut self.files);
+        let files = || survivors.iter().filter(|s| !s.path.is_empty());
+        let unsynced: u64 = files().map(|s| s.dirty_bytes).sum();
+        let lost = unsynced - files().map(|s| s.kept_bytes).sum::<u64>();
+        env.outbox.push(self.host, KernelEvent::PowerLost { unsynced, lost, names });
+        PowerLoss { survivors, lost_bytes: lost, torn_sectors }
+    }
+
+    /// Replaces all files with these, or with none.
+    pub(in crate::world) fn replace(&mut self, env: &mut Env, files: Option<Files>) {
+        self.losses.note_replacement();
+        match files {
+            Some(files) => self.files.replace(files),
+            None => self.files.wipe(),
+        }
+        env.note("disk_changed", env.hosts.identity(self.host), self.files.used());
+    }
+}
+
+/// Faults, each under the line of the plan that causes it.
+impl Disk {
+    /// Leaves room for only `room` more bytes.
+    pub fn fill(&mut self, line: usize, room: Size) {
+        self.limits.put(line, self.files.used().saturating_add(room.0));
+        self.files.set_limit(self.limits.all().min());
+    }
+
+    pub fn unfill(&mut self, line: usize) {
+        self.limits.take(line);
+        self.files.set_limit(self.limits.all().min());
+    }
+
+    /// Injects `kind` into operations on paths that begin with `prefix`. `key` is the key of the line's random
+    /// streams.
+    pub fn begin_io_fault(
+        &mut self,
+        env: &Env,
+        line: usize,
+        key: u64,
+        prefix: &str,
+        kind: Trouble,
+    ) {
+        self.io_faults.begin(env, line, key, prefix, kind);
+    }
+
+    pub fn end_io_fault(&mut self, line: usize) {
+        self.io_faults.end(&mut self.files, line);
+    }
+
+    pub fn begin_wipe(&mut self, line: usize) {
+        self.wipes.put(line, ());
+    }
+
+    /// Returns whether the line had wiped this disk.
+    pub fn end_wipe(&mut self, line: usize) -> bool {
+        self.wipes.take(line).is_some()
+    }
+
+    pub fn back_up(&mut self, line: usize) {
+        self.backups.push((line, self.files.copy()));
+    }
+
+    pub fn take_backup(&mut self, line: usize) -> Option<Files> {
+        let index = self.backups.iter().position(|(owner, _)| *owner == line)?;
+        Some(self.backups.remove(index).1)
+    }
+
+    /// The files below `prefix` that have sectors which may be corrupted, with the number of these.
+    pub fn corruptible(&self, prefix: &str, spares_end: bool) -> Vec<(FileNo, u64)> {
+        let sectors = |path: String| {
+            let sectors = self.files.sound_len(&path, spares_end) / SECTOR;
+            Some((self.files.find(&path).filter(|_| sectors > 0)?, sectors))
+        };
+        self.files.list(prefix).into_iter().filter_map(sectors).collect()
+    }
+
+    /// Samples `count` sectors among those from [`Disk::corruptible`], and makes them unreadable or flips bits.
+    pub fn corrupt(
+        &mut self,
+        env: &mut Env,
+        among: &[(FileNo, u64)],
+        count: u64,
+        unreadable: bool,
+        cause: Cause,
+        rng: &mut Rng,
+    ) {
+        let total = among.iter().map(|(_, sectors)| sectors).sum();
+        for _ in 0..count {
+            let mut sector = rng.below(total);
+            let seed = rng.bits();
+            let hit = among.iter().find(|(_, sectors)| {
+                let here = sector < *sectors;
+                sector -= if here { 0 } else { *sectors };
+                here
+            });
+            let file = hit.expect("a sector of the total belongs to a file").0;
+            let range = (sector * SECTOR, SECTOR);
+            if unreadable {
+                self.files.spoil(file, range, cause);
+            } else {
+                self.files.rot(file, range, seed, cause);
+            }
+            env.note("damage", file, sector);
+        }
+        self.losses.collect(env, self.host, &mut self.files);
+    }
+}

@@ -1,0 +1,38 @@
+//! File locks. A file that is opened `Locked` is held by that handle until it is closed or the process ends.
+//! Below `common/` a lock excludes all hosts, as on a directory that all of them have mounted.
+//!
+//! Not modelled: shared contents of `common/`; each host has its own.
+
+use std::collections::BTreeMap;
+use std::io::{Error, ErrorKind, Result};
+
+/// The host and handle that hold each lock, by host (`None` for all) and path.
+#[derive(Default)]
+pub(super) struct Locks(BTreeMap<(Option<usize>, String), (usize, u64)>);
+
+fn key(host: usize, path: &str) -> (Option<usize>, String) {
+    ((!path.starts_with("common/")).then_some(host), path.to_string())
+}
+
+impl Locks {
+    pub fn check_free(&self, host: usize, path: &str) -> Result<()> {
+        if self.0.contains_key(&key(host, path)) {
+            return Err(Error::new(ErrorKind::ResourceBusy, format!("`{path}` is locked")));
+        }
+        Ok(())
+    }
+
+    pub fn lock(&mut self, host: usize, path: &str, handle: u64) {
+        self.0.insert(key(host, path), (host, handle));
+    }
+
+    pub fn unlock(&mut self, host: usize, handle: u64) {
+        if !self.0.is_empty() {
+            self.0.retain(|_, holder| *holder != (host, handle));
+        }
+    }
+
+    pub fn unlock_all(&mut self, host: usize) {
+        self.0.retain(|_, holder| holder.0 != host);
+    }
+}

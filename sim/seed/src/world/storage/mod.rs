@@ -1,0 +1,318 @@
+//! Storage: the disk of each host, and the block devices behind them. `model::files` says what a disk holds,
+//! and `model::disk` how long an operation takes.
+//!
+//! Directory operations and truncation take effect immediately. A write goes to the page cache immediately and
+//! returns after the copy. Uncached reads and fsyncs queue on the device, which its hosts and their I/O classes
+//! share fairly. What an fsync covers is fixed when it is submitted.
+
+mod device;
+mod disk;
+mod io_faults;
+mod locks;
+mod losses;
+mod tearing;
+mod volumes;
+
+use std::io::Result;
+
+use host::arm::{Done, Ticket};
+use host::unit::nanos;
+use host::{Chunks, Class, Facts, OpenMode};
+
+use super::env::Env;
+use super::faults::Moment;
+use super::scheduler::Waits;
+use crate::Time;
+use crate::model::disk::DiskLaw;
+use crate::model::files::FileNo;
+use device::{Device, Job, JobKind};
+use disk::Disk;
+pub use io_faults::Trouble;
+use locks::Locks;
+pub(crate) use tearing::Tearing;
+use volumes::Volumes;
+
+/// The disks and devices of all hosts.
+#[derive(Default)]
+pub(crate) struct Storage {
+    law: DiskLaw,
+    /// By host.
+    disks: Vec<Disk>,
+    volumes: Volumes,
+    locks: Locks,
+    /// The last id of a file handle or a device job.
+    last_id: u64,
+}
+
+impl Storage {
+    pub(super) fn new(env: &Env) -> Storage {
+        let hardware = &env.profile.hardware;
+        let law = DiskLaw {
+            write_bandwidth: hardware.disk_write_bandwidth,
+            read_bandwidth: hardware.disk_read_bandwidth,
+            op_ns: nanos(hardware.disk_operation),
+            cache_bandwidth: hardware.cache_bandwidth,
+            cache_op_ns: nanos(hardware.cache_operation),
+            sync: hardware.disk_sync.clone(),
+            dirty_limit: hardware.dirty_limit,
+            writeback_after_ns: nanos(hardware.writeback_after),
+        };
+        let disk = |host| Disk::new(host, hardware.disk_capacity, &law);
+        let disks = (0..env.hosts.len()).map(disk).collect();
+        Storage { law, disks, volumes: Volumes::new(env), ..Storage::default() }
+    }
+
+    pub fn disk(&self, host: usize) -> &Disk {
+        &self.disks[host]
+    }
+
+    pub fn disk_mut(&mut self, host: usize) -> &mut Disk {
+        &mut self.disks[host]
+    }
+
+    /// The host's first device, which is the one that faults stall and slow.
+    pub fn device_mut(&mut self, host: usize) -> &mut Device {
+        let device = self.volumes.first_device(host);
+        &mut self.volumes[device]
+    }
+
+    /// The bytes that all files hold in the simulator's memory.
+    pub(super) fn bytes(&self) -> u64 {
+        self.disks.iter().map(|disk| disk.files().bytes()).sum()
+    }
+
+    fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    pub fn open(&mut self, host: usize, path: &str, mode: OpenMode) -> Result<Done> {
+        let locks = mode == OpenMode::Locked;
+        if locks {
+            self.locks.check_free(host, path)?;
+        }
+        let file = self.disks[host].open(path, mode, self.last_id + 1)?;
+        let handle = self.next_id();
+        self.volumes.place(host, path, file);
+        if locks {
+            self.locks.lock(host, path, handle);
+        }
+        Ok(Done::File(handle))
+    }
+
+    pub fn close(&mut self, host: usize, handle: u64) {
+        if self.disks[host].close(handle) {
+            self.locks.unlock(host, handle);
+        }
+    }
+
+    pub fn rename(&mut self, env: &mut Env, host: usize, from: &str, to: &str) -> Result<Done> {
+        volumes::check_same(from, to)?;
+        self.disks[host].rename(from, to)?;
+        env.disk_moment(Moment::Renamed, host);
+        Ok(Done::Unit)
+    }
+
+    pub fn submit_append(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        handle: u64,
+        data: Chunks,
+        class: Class,
+    ) -> Ticket {
+        let bytes = data.len();
+        let outcome = self.disks[host].append(env, handle, data);
+        self.finish_write(env, host, outcome, bytes, class)
+    }
+
+    pub fn submit_write(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        handle: u64,
+        extents: &[(u64, Chunks)],
+        class: Class,
+    ) -> Ticket {
+        let bytes = extents.iter().map(|(_, data)| data.len()).sum();
+        let outcome = self.disks[host].write_at(env, handle, extents);
+        self.finish_write(env, host, outcome, bytes, class)
+    }
+
+    /// Makes the writer wait for the copy, or for the device if the page cache is over its dirty limit.
+    fn finish_write(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        outcome: Result<(FileNo, Done)>,
+        bytes: u64,
+        class: Class,
+    ) -> Ticket {
+        let disk = &mut self.disks[host];
+        let (file, done) = match outcome {
+            Ok(written) => written,
+            Err(error) => {
+                disk.count_failed_write(env, error.kind());
+                return env.scheduler.completed(host, Err(error));
+            }
+        };
+        env.note("write", file, bytes);
+        let throttled = disk.add_dirty(env, file, bytes, class);
+        let ticket = env.scheduler.request(host, Waits::Disk);
+        if throttled {
+            let bytes = disk.take_dirty(file);
+            let job = Job { host, file, bytes, kind: JobKind::Throttled { ticket, done } };
+            self.submit_job(env, class.0, self.law.device_write_demand(bytes), job);
+        } else {
+            env.scheduler.complete_in(self.law.write_cost(bytes), ticket, done);
+        }
+        ticket
+    }
+
+    /// Reads `len` bytes at `offset`. A `direct` read goes to the device even if the file is cached, as with
+    /// `O_DIRECT`.
+    pub fn submit_read(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        handle: u64,
+        (offset, len): (u64, u64),
+        direct: bool,
+    ) -> Ticket {
+        let disk = &mut self.disks[host];
+        let file = match disk.check_read(env, handle, offset, len) {
+            Ok(file) => file,
+            Err(error) => return env.scheduler.completed(host, Err(error)),
+        };
+        let bytes = disk.files().len(file).saturating_sub(offset).min(len);
+        let cached = !direct && disk.is_cached(file);
+        let cost = self.law.read_cost(bytes, cached);
+        let ticket = env.scheduler.request(host, Waits::Disk);
+        if cached {
+            env.scheduler.complete_in(cost, ticket, Done::Data(disk.read(file, offset, len)));
+        } else {
+            let kind = JobKind::Read { ticket, offset, len, direct };
+            self.submit_job(env, "read", cost, Job { host, file, bytes: 0, kind });
+        }
+        ticket
+    }
+
+    pub fn submit_fsync(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        handle: u64,
+        class: Class,
+    ) -> Ticket {
+        let disk = &mut self.disks[host];
+        let file = match disk.file(handle) {
+            Ok(file) => file,
+            Err(error) => return env.scheduler.completed(host, Err(error)),
+        };
+        let sample = disk.sample_fsync(env);
+        let mark = disk.begin_fsync(file);
+        let bytes = disk.take_dirty(file);
+        let ticket = env.scheduler.request(host, Waits::Disk);
+        let kind = JobKind::Fsync { ticket, boot: env.hosts[host].boot(), mark };
+        let demand = self.law.sync_demand(bytes, sample);
+        self.submit_job(env, class.0, demand, Job { host, file, bytes, kind });
+        ticket
+    }
+
+    pub fn submit_dir_fsync(&mut self, env: &mut Env, host: usize) -> Ticket {
+        let disk = &mut self.disks[host];
+        let demand = self.law.sync_demand(0, disk.sample_fsync(env));
+        let mark = disk.begin_dir_fsync();
+        let ticket = env.scheduler.request(host, Waits::Disk);
+        let kind = JobKind::DirFsync { ticket, boot: env.hosts[host].boot(), mark };
+        self.submit_job(env, "dir", demand, Job { host, file: 0, bytes: 0, kind });
+        ticket
+    }
+
+    /// Writes back old dirty pages. That takes the device's time, but only an fsync makes them durable.
+    pub(super) fn writeback(&mut self, env: &mut Env, host: usize) {
+        if let Some((file, bytes)) = self.disks[host].take_writeback(env) {
+            let job = Job { host, file, bytes, kind: JobKind::Writeback };
+            self.submit_job(env, "writeback", self.law.device_write_demand(bytes), job);
+        }
+    }
+
+    fn submit_job(&mut self, env: &mut Env, class: &'static str, demand_ns: Time, job: Job) {
+        let demand_ns = self.disks[job.host].prolong(env, demand_ns);
+        let id = self.next_id();
+        let device = self.volumes.device_of(job.host, job.file);
+        self.volumes[device].submit(env, id, class, demand_ns, job);
+        self.advance_device(env, device);
+    }
+
+    /// Completes the jobs that the device has finished by now, and schedules its next event.
+    pub(super) fn advance_device(&mut self, env: &mut Env, device: usize) {
+        for id in self.volumes[device].advance(env.now()) {
+            if let Some(job) = self.volumes[device].take_job(id) {
+                self.finish_job(env, job);
+            }
+        }
+        self.volumes[device].arm(env, device);
+    }
+
+    fn finish_job(&mut self, env: &mut Env, Job { host, file, bytes, kind }: Job) {
+        let disk = &mut self.disks[host];
+        disk.end_device_write(file, bytes);
+        match kind {
+            JobKind::Fsync { ticket, boot, mark } => {
+                let now = env.now();
+                env.stats.count_fsync();
+                env.digest.add(|buffer| {
+                    Facts::new(buffer).num(now).num(host as u64).num(bytes);
+                });
+                let same_boot = env.hosts[host].boot() == boot;
+                let outcome = if same_boot { disk.end_fsync(env, file, mark) } else { Ok(()) };
+                if outcome.is_ok() {
+                    env.disk_moment(Moment::Synced, host);
+                }
+                env.scheduler.complete(ticket, outcome.map(|()| Done::Unit));
+            }
+            JobKind::DirFsync { ticket, boot, mark } => {
+                env.note("sync_dir", env.hosts.identity(host), 0);
+                if env.hosts[host].boot() == boot {
+                    disk.end_dir_fsync(env, mark);
+                }
+                env.disk_moment(Moment::DirSynced, host);
+                env.scheduler.complete(ticket, Ok(Done::Unit));
+            }
+            JobKind::Read { ticket, offset, len, direct } => {
+                let data = disk.read_from_device(file, offset, len, direct);
+                env.scheduler.complete(ticket, Ok(Done::Data(data)));
+            }
+            JobKind::Throttled { ticket, done } => env.scheduler.complete(ticket, Ok(done)),
+            JobKind::Writeback => disk.arm_writeback(env),
+        }
+    }
+
+    /// Closes the files of a process and drops its jobs. What these were writing never becomes durable.
+    pub(super) fn end_process(&mut self, env: &mut Env, host: usize) {
+        self.disks[host].end_process();
+        self.locks.unlock_all(host);
+        for device in self.volumes.devices_of(host) {
+            // A job that is complete by now counts, even for a process that dies at this instant.
+            self.advance_device(env, device);
+            for job in self.volumes[device].drop_jobs_of(env.now(), host) {
+                self.disks[host].end_device_write(job.file, job.bytes);
+            }
+            self.advance_device(env, device);
+        }
+    }
+
+    /// Undoes one [`Device::stall`] of the host's first device.
+    pub fn unstall(&mut self, env: &mut Env, host: usize) {
+        if self.device_mut(host).unstall(env, host) {
+            self.advance_device(env, self.volumes.first_device(host));
+        }
+    }
+
+    /// Slows the host's first device by a factor, for a line of the plan, or ends that with `None`.
+    pub fn set_slowdown(&mut self, env: &mut Env, host: usize, line: usize, factor: Option<u64>) {
+        self.device_mut(host).set_slowdown(env, line, factor);
+        self.advance_device(env, self.volumes.first_device(host));
+    }
+}

@@ -1,0 +1,92 @@
+//! Which device a file is on. Each host has a first device, which the nodes may share
+//! (`profile.disk_devices`). A path below `volumes/NAME/` is on a further device with the same constants.
+//!
+//! Not modelled: a dirty limit, a capacity and a directory for each device (a host has one of each); further
+//! devices that hosts share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Error, ErrorKind, Result};
+use std::ops::{Index, IndexMut};
+
+use super::device::Device;
+use crate::model::files::FileNo;
+use crate::profile::Devices;
+use crate::world::env::Env;
+
+/// All devices, by index.
+#[derive(Default)]
+pub(super) struct Volumes {
+    devices: Vec<Device>,
+    lanes: u64,
+    /// By host.
+    first: Vec<usize>,
+    /// By host and name of the volume.
+    further: BTreeMap<(usize, String), usize>,
+    /// The files that are on a further device.
+    files: BTreeMap<(usize, FileNo), usize>,
+}
+
+fn volume_of(path: &str) -> Option<&str> {
+    path.strip_prefix("volumes/")?.split_once('/').map(|(volume, _)| volume)
+}
+
+/// Fails with `EXDEV` if the paths are on different devices.
+pub(super) fn check_same(from: &str, to: &str) -> Result<()> {
+    if volume_of(from) != volume_of(to) {
+        return Err(Error::new(ErrorKind::CrossesDevices, format!("`{from}` to `{to}`")));
+    }
+    Ok(())
+}
+
+impl Volumes {
+    pub fn new(env: &Env) -> Volumes {
+        let hardware = &env.profile.hardware;
+        let mut volumes = Volumes { lanes: hardware.disk_lanes, ..Volumes::default() };
+        for host in 0..env.hosts.len() {
+            let shares = hardware.disk_devices == Devices::Shared && env.hosts.is_node(host);
+            if host == 0 || !shares {
+                volumes.devices.push(Device::new(volumes.lanes));
+            }
+            volumes.first.push(volumes.devices.len() - 1);
+        }
+        volumes
+    }
+
+    /// Records the device of a file that was opened by this path.
+    pub fn place(&mut self, host: usize, path: &str, file: FileNo) {
+        let Some(volume) = volume_of(path) else { return };
+        let device = self.further.entry((host, volume.to_string())).or_insert_with(|| {
+            self.devices.push(Device::new(self.lanes));
+            self.devices.len() - 1
+        });
+        self.files.insert((host, file), *device);
+    }
+
+    pub fn first_device(&self, host: usize) -> usize {
+        self.first[host]
+    }
+
+    /// The directory, as file 0, is on the first device.
+    pub fn device_of(&self, host: usize, file: FileNo) -> usize {
+        self.files.get(&(host, file)).copied().unwrap_or(self.first[host])
+    }
+
+    pub fn devices_of(&self, host: usize) -> BTreeSet<usize> {
+        let further = self.further.range((host, String::new())..(host + 1, String::new()));
+        further.map(|(_, device)| *device).chain([self.first[host]]).collect()
+    }
+}
+
+impl Index<usize> for Volumes {
+    type Output = Device;
+
+    fn index(&self, device: usize) -> &Device {
+        &self.devices[device]
+    }
+}
+
+impl IndexMut<usize> for Volumes {
+    fn index_mut(&mut self, device: usize) -> &mut Device {
+        &mut self.devices[device]
+    }
+}
