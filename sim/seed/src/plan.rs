@@ -8,12 +8,15 @@
 
 mod artifact;
 mod between;
+mod expect;
+mod names;
 mod params;
 mod swarm;
 mod when;
 
-pub use artifact::Expect;
 pub use between::Between;
+pub use expect::Expect;
+pub(crate) use names::is_node;
 pub use params::simpler;
 pub use swarm::{Lasts, Swarm};
 
@@ -89,12 +92,6 @@ impl Selector {
             Selector::Named(names) => names.join(","),
         }
     }
-}
-
-/// Whether a name is that of one of so many nodes.
-pub(crate) fn is_node(name: &str, nodes: u64) -> bool {
-    let number = name.strip_prefix('n').and_then(|n| n.parse::<u64>().ok());
-    number.is_some_and(|n| n >= 1 && n <= nodes)
 }
 
 /// A `[[fault]]` of a scenario.

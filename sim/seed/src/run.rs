@@ -30,7 +30,7 @@ use crate::outcome::{Examined, Outcome, Verdict};
 use crate::panics::{contain_panics, contained};
 use crate::plan::Plan;
 use crate::registry::{Property, Registry, near, unknown};
-use crate::scenario::{Scenario, Symptom, duration_jitter};
+use crate::scenario::{Scenario, Symptom};
 use crate::shared::Plugin;
 use crate::unsupported;
 pub use measures::{TAX_MAX_PPM, TAX_WARN_PPM, show, tax};
@@ -221,7 +221,7 @@ fn setup(
 /// The longest that the load lasts under this seed: `duration`, lengthened by `duration_jitter`.
 fn load_ns(scenario: &Scenario, seed: u64) -> Time {
     let duration_ns = nanos(scenario.head.duration);
-    let most_ns = duration_ns / 1_000_000 * u64::from(duration_jitter(scenario).0);
+    let most_ns = duration_ns / 1_000_000 * u64::from(scenario.duration_jitter().0);
     duration_ns + Draws::new(seed).stream("duration jitter", 0, 0).between(0, most_ns)
 }
 

@@ -12,8 +12,8 @@ mod storm;
 mod triggers;
 
 pub use incident::Incident;
+pub use promised::CheckUse;
 pub use settings::OPTIONAL_KEYS;
-pub(crate) use settings::duration_jitter;
 pub use storm::today;
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use std::time::Duration;
 use host::settings::{Field, Setting, Text};
 use host::unit::{Ratio, Size};
 
-use crate::check::Measure;
+use crate::check::{CheckSettings, Measure};
 use crate::claims::Claims;
 use crate::condition::{is_quantity, quantity};
 use crate::doc::{Doc, Effective, Problem, Reader, Value};
@@ -185,17 +185,6 @@ pub struct Shows {
     pub tour: u64,
 }
 
-/// A check that the scenario names.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CheckUse {
-    /// As written: `leader_within(5s)`.
-    pub text: String,
-    /// The check's word.
-    pub word: String,
-    /// What stands in parentheses.
-    pub argument: Option<String>,
-}
-
 /// A scenario, ready to run.
 #[derive(Clone)]
 pub struct Scenario {
@@ -240,6 +229,16 @@ pub struct Scenario {
 }
 
 impl Scenario {
+    /// How its checks are configured.
+    pub fn check_settings(&self) -> CheckSettings {
+        settings::check_settings(&self.effective)
+    }
+
+    /// The share by which a seed may lengthen the load.
+    pub(crate) fn duration_jitter(&self) -> host::unit::Ratio {
+        settings::duration_jitter(&self.effective)
+    }
+
     /// Resolves a document that holds the scenario's keys and, below `profile`, the machine's.
     pub fn read(name: &str, doc: &Doc, registry: &Registry) -> Result<Scenario, Vec<Problem>> {
         let doc = &storm::renamed(doc);

@@ -22,17 +22,17 @@ use host::unit::Size;
 use host::{Chunks, OpenMode};
 
 pub use super::inode::Sector;
-use super::inode::{Emerged, Inode, Tear};
+use super::inode::{Inode, Tear};
 use super::latent::Shows;
 
+mod entry;
 mod harm;
 mod names;
+mod toll;
 
-pub use harm::Toll;
-use names::Entry;
-
-/// Names a file for as long as it exists, the same for all who have it open; never used twice.
-pub type FileNo = u64;
+use entry::Entry;
+pub use entry::FileNo;
+pub use toll::Toll;
 
 /// A sync in progress: a point in the changes of a file, or of the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,11 +19,12 @@ use super::Time;
 use super::extents::{Cuttings, Extents, size_of};
 use super::latent::{Latents, clip};
 
+mod damage;
 mod harm;
 
-pub(crate) use harm::Emerged;
-use harm::Harmed;
-pub use harm::{Sector, Tear};
+pub(crate) use damage::Emerged;
+use damage::Harmed;
+pub use damage::{Sector, Tear};
 
 /// The unit that a device writes whole or not at all.
 pub(crate) const SECTOR: u64 = 512;

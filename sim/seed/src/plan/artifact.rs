@@ -15,6 +15,7 @@ use std::time::Duration;
 use host::settings::{Setting, Text};
 use host::unit::{Size, nanos, parse_duration, show};
 
+use super::expect::Expect;
 use super::{EACH, Fired, Mask, Plan, Sky, When, WhenSpec, is_node, params};
 use crate::Time;
 use crate::branch::Branch;
@@ -22,27 +23,6 @@ use crate::doc::{Doc, Problem, Reader};
 use crate::model::files::Survivor;
 use crate::registry::{Params, Registry};
 use crate::verdict::Class;
-
-/// What a kept plan came to, and of what it is a plan.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Expect {
-    /// The check that was violated.
-    pub check: String,
-    /// The class of the failure, as JSON names it.
-    pub class: String,
-    /// Planted defects.
-    pub plants: Vec<String>,
-    /// Other values of the scenario, as KEY=VALUE.
-    pub sets: Vec<String>,
-    /// Checks that were left out.
-    pub mute: Vec<String>,
-    /// The interleaving.
-    pub weave: u64,
-    /// The digest of the run.
-    pub digest: String,
-    /// Hashes of what the run depends on, by name.
-    pub envelope: BTreeMap<String, String>,
-}
 
 /// The format that is written and read.
 const FORMAT: u64 = 1;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use host::settings::Setting;
 
-use super::is_node;
+use super::names::is_node;
 use crate::doc::{Effective, Reader, Value};
 
 /// Names that are resolved when the fault strikes.

@@ -8,10 +8,21 @@ use std::time::Duration;
 
 use host::unit::{parse_duration, show};
 
-use super::{CheckUse, settings};
+use super::settings;
 use crate::check::CheckSettings;
 use crate::doc::{Effective, Reader};
 use crate::registry::{Property, Registry, unknown};
+
+/// A check that the scenario names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CheckUse {
+    /// As written: `leader_within(5s)`.
+    pub text: String,
+    /// The check's word.
+    pub word: String,
+    /// What stands in parentheses.
+    pub argument: Option<String>,
+}
 
 /// Reads the checks that the scenario names, or that its node promises.
 pub(super) fn checks(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> {

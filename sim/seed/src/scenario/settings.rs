@@ -1,11 +1,10 @@
-//! Scenario keys that are stored only in [`Scenario::effective`]: `duration_jitter`, and `model`,
+//! Scenario keys that are stored only in `Scenario::effective`: `duration_jitter`, and `model`,
 //! `consistency` and `final_fault` of `[check]`. An omitted key is not listed among the values in force, so
 //! it does not change the hash of a scenario.
 
 use host::settings::{Field, Setting, Settings, Text};
 use host::unit::Ratio;
 
-use super::Scenario;
 use crate::check::{CheckSettings, FinalFault};
 use crate::doc::{Effective, Reader};
 
@@ -39,14 +38,7 @@ pub const OPTIONAL_KEYS: &[&str] =
 
 const DURATION_JITTER: &str = "duration_jitter";
 
-impl Scenario {
-    /// How its checks are configured.
-    pub fn check_settings(&self) -> CheckSettings {
-        check_settings(&self.effective)
-    }
-}
-
-fn check_settings(values: &[Effective]) -> CheckSettings {
+pub(super) fn check_settings(values: &[Effective]) -> CheckSettings {
     let final_fault = match setting(values, "check.final_fault").unwrap_or_default() {
         FinalFaultWord::PowerLoss => FinalFault::PowerLoss,
         FinalFaultWord::Crash => FinalFault::Crash,
@@ -62,8 +54,8 @@ fn check_settings(values: &[Effective]) -> CheckSettings {
 }
 
 /// The share by which a seed may lengthen the load.
-pub(crate) fn duration_jitter(scenario: &Scenario) -> Ratio {
-    setting(&scenario.effective, DURATION_JITTER).unwrap_or(Ratio(0))
+pub(super) fn duration_jitter(values: &[Effective]) -> Ratio {
+    setting(values, DURATION_JITTER).unwrap_or(Ratio(0))
 }
 
 fn setting<S: Setting>(values: &[Effective], key: &str) -> Option<S> {

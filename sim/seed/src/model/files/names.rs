@@ -5,49 +5,8 @@
 
 use std::io::{self, ErrorKind};
 
-use super::{FileNo, Files, error, missing};
-
-/// How to undo an operation on the directory.
-#[derive(Clone, Debug)]
-pub(super) enum Entry {
-    Create {
-        path: String,
-    },
-    Rename {
-        from: String,
-        to: String,
-        replaced: Option<FileNo>,
-    },
-    /// All names that begin with `from` begin with `to` now. Both end in `/`, and nothing was below `to`.
-    RenameAll {
-        from: String,
-        to: String,
-        replaced: Option<FileNo>,
-    },
-    Remove {
-        path: String,
-        file: FileNo,
-    },
-}
-
-impl Entry {
-    /// The file that this operation left without a name.
-    pub(super) fn detached(&self) -> Option<FileNo> {
-        match self {
-            Entry::Create { .. } => None,
-            Entry::Rename { replaced, .. } | Entry::RenameAll { replaced, .. } => *replaced,
-            Entry::Remove { file, .. } => Some(*file),
-        }
-    }
-
-    pub(super) fn touches(&self, name: &str) -> bool {
-        match self {
-            Entry::Create { path } | Entry::Remove { path, .. } => path == name,
-            Entry::Rename { from, to, .. } => from == name || to == name,
-            Entry::RenameAll { from, to, .. } => name.starts_with(from) || name.starts_with(to),
-        }
-    }
-}
+use super::entry::Entry;
+use super::{Files, error, missing};
 
 impl Files {
     /// Renames a file and replaces what had the new name. If both names end in `/`, all names that begin so
