@@ -200,7 +200,7 @@ impl History {
         let mut found: Vec<(String, Finding, bool)> = Vec::new();
         let seeks = self.reach.is_some() && self.reached_at.is_none();
         let hearers = hearers(&mut self.hearers, &self.watches, (event, word));
-        let measured = self.measuring && !(self.preparing && !world.env.hosts.is_node(host));
+        let measured = self.measuring && (!self.preparing || world.env.hosts.is_node(host));
         for watch in hearers {
             let watch = &mut self.watches[*watch];
             if watch.failed || (watch.measures_only && !measured) {

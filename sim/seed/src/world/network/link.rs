@@ -122,14 +122,14 @@ impl Link {
         env: &mut Env,
         route: Route,
         bytes: u64,
-        timeout_ns: Time,
+        timeout_ns: impl FnOnce(&Env) -> Time,
     ) -> Option<Fate> {
         let now = env.now();
         let latency = self.sample(env, route);
         let lossy = self.model.loss_at(now).0 > 0;
         let loss = if lossy { self.sample(env, route) } else { u64::MAX };
         self.count_effects(env, loss);
-        if lossy && self.model.lost_for(now, loss) >= timeout_ns {
+        if lossy && self.model.lost_for(now, loss) >= timeout_ns(env) {
             return None;
         }
         Some(self.model.transmit(now, bytes + HEADER_BYTES, latency, loss))

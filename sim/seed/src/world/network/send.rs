@@ -120,7 +120,7 @@ impl Network {
         if link.is_held() {
             return self.park(env, end, packet);
         }
-        let timeout_ns = self.ends[end].timeout_ns(env);
+        let timeout_ns = |env: &Env| self.ends[end].timeout_ns(env);
         match link.transmit(env, route, packet.bytes(), timeout_ns) {
             Some(Fate::Arrives(at)) => {
                 let late = match self.message_faults {
