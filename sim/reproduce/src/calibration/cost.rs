@@ -1,6 +1,7 @@
 //! The result of a calibration: quartiles for each size, and a linear cost for each kind of work.
 
 use host::Calibration;
+use host::statistics::quantile;
 use serde::Serialize;
 
 use super::environment::Environment;
@@ -71,7 +72,7 @@ impl Timing {
 
 fn quartiles(mut values: Vec<f64>) -> [f64; 3] {
     values.sort_by(f64::total_cmp);
-    [1, 2, 3].map(|q| values[(values.len() - 1) * q / 4])
+    [1, 2, 3].map(|q| *quantile(&values, q * 250_000).expect("there is a sample"))
 }
 
 /// `base + bytes * per_mb / 1 MB`, in nanoseconds.

@@ -31,7 +31,7 @@ impl Samples {
 
     /// The quantile at so many parts per million.
     pub fn at(&self, p: u32) -> u64 {
-        self.0[(self.0.len() * p as usize).div_ceil(ALL as usize).max(1) - 1]
+        *host::statistics::quantile(&self.0, p.into()).expect("there is a sample")
     }
 
     /// Where that quantile lies with 95 % confidence; `None` if too few samples are beyond it to tell.
