@@ -12,7 +12,7 @@ mod args;
 mod ask;
 mod file;
 mod kind;
-#[path = "../../sim/cli/src/man.rs"]
+#[path = "../../sim/cli/src/commands/man.rs"]
 mod man;
 mod members;
 mod serve;

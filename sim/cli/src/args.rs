@@ -2,6 +2,7 @@
 
 mod changes;
 mod findings;
+pub mod machine;
 mod runner;
 mod values;
 

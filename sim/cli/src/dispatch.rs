@@ -10,11 +10,12 @@ use kernel::outcome::exit;
 use kernel::session::Session;
 use report::terminal;
 
-use crate::{
-    calibrate, cause, check_program, compare, diff, explain, help, incidents, judge, list, man,
-    merge, plants, probe, reproduce, run, show, shrink, state, storm, study, sweep, tour, tune,
+use crate::commands::{
+    calibrate, cause, check_program, compare, diff, explain, incidents, judge, list, man, merge,
+    plants, probe, reproduce, run, show, shrink, state, storm, study, sweep, tour, tune,
     update_results, verify, witness,
 };
+use crate::help;
 
 /// Everything that was typed.
 #[derive(Debug, Parser)]

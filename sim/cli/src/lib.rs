@@ -1,6 +1,6 @@
 //! The command line: arguments and dispatch.
 //!
-//! Each command is one file with its clap arguments and a function that returns an exit code. The function
+//! Each command is one file in `commands` with its clap arguments and a function that returns an exit code. The function
 //! passes the arguments to a library, mostly `kernel`, and has `report` render the typed result. Results go to
 //! stdout and diagnostics to stderr.
 
@@ -11,35 +11,9 @@ compile_error!(
 );
 
 mod args;
-mod calibrate;
-mod cause;
-mod check_program;
-mod compare;
-mod diff;
+mod commands;
 mod dispatch;
-mod explain;
 mod help;
-mod incidents;
-mod judge;
-mod list;
-mod machine;
-mod man;
-mod merge;
-mod plants;
-mod probe;
-mod reproduce;
-mod run;
-mod show;
-mod shrink;
-mod state;
-mod storm;
-mod study;
-mod sweep;
-mod tour;
-mod tune;
-mod update_results;
-mod verify;
-mod witness;
 
 pub use host::text::quoted;
 use kernel::outcome::exit;
@@ -50,7 +24,7 @@ use kernel::session::Session;
 pub fn main(registry: Registry) -> i32 {
     let session = Session::new(kernel::run::leak(registry)).with_notes(report::progress::note);
     let served =
-        kernel::serve_if_worker(&session).or_else(|| ::tune::compare::serve_if_child(&session));
+        kernel::serve_if_worker(&session).or_else(|| tune::compare::serve_if_child(&session));
     let result = match served {
         Some(served) => served.map(|()| exit::OK),
         None => dispatch::main(&session),

@@ -18,8 +18,8 @@ use report::study::{StudyReport, map_file, progress};
 use report::terminal::{Paint, err, out};
 use reproduce::results::update_study;
 
+use crate::args::machine::MachineArgs;
 use crate::args::{seeds, setting, size};
-use crate::machine::MachineArgs;
 
 /// What makes a study another than its file says.
 const TYPED: [&str; 10] = [

@@ -13,7 +13,7 @@ use report::terminal::{Paint, err, out};
 use tune::probe::{Echo, Probe, ProbeConfig, remove_scratch_on};
 
 use crate::args::Format;
-use crate::machine::{MachineArgs, rate, time_within, value};
+use crate::args::machine::{MachineArgs, rate, time_within, value};
 
 /// `probe`.
 #[derive(Debug, clap::Args)]

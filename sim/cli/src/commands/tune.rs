@@ -15,8 +15,8 @@ use report::terminal::{Paint, err, out};
 use tune::systems::{self, System};
 use tune::timeouts::{Trouble, TuneConfig, Tuner};
 
+use crate::args::machine::{LoadArgs, MachineArgs, time_within};
 use crate::args::{Format, seeds, setting};
-use crate::machine::{LoadArgs, MachineArgs, time_within};
 
 const INTERRUPTED: &str = "interrupted; type it again to go on\n";
 

@@ -27,8 +27,8 @@ use report::run::files::RunFiles;
 use report::run::page::{Figures, Page};
 use report::terminal::{err, out};
 
+use super::cause;
 use crate::args::{ChangeArgs, Format, seed};
-use crate::cause;
 
 /// `--trace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

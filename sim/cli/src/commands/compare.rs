@@ -13,8 +13,8 @@ use tune::compare::{CompareConfig, Comparison, Links};
 use tune::probe::remove_scratch_on;
 use tune::systems::{self, System};
 
+use crate::args::machine::{LoadArgs, time_within};
 use crate::args::{Format, setting};
-use crate::machine::{LoadArgs, time_within};
 
 /// `compare`.
 #[derive(Debug, clap::Args)]

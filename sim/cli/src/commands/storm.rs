@@ -23,8 +23,8 @@ use report::interrupt::Interrupt;
 use report::sweep::{Findings, SweepPage};
 use report::terminal::out;
 
+use super::sweep::Reports;
 use crate::args::{CheckFlags, FindingsArgs, Format, Runner, seed, seeds, setting};
-use crate::sweep::Reports;
 
 /// A protocol that the built-in clients speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -183,14 +183,14 @@ pub fn storm(session: &Session, args: &Args) -> Result<i32, Error> {
     let sweep = Sweep::new(session, config)?;
     let reports = Reports { format: args.format, json_summary: false, page, findings };
     let reports = Arc::new(Mutex::new(reports));
-    let Some((result, code)) = crate::sweep::run(&sweep, &reports, &Interrupt::listen()?)? else {
+    let Some((result, code)) = super::sweep::run(&sweep, &reports, &Interrupt::listen()?)? else {
         return Ok(exit::INTERRUPTED);
     };
     if args.format == Format::Json {
         return Ok(code);
     }
     if let Some(failed) = result.tally.failures.iter().find(|failed| failed.has_story()) {
-        out(&crate::run::report(session, &result.spec.scenario, &changes, failed.seed)?);
+        out(&super::run::report(session, &result.spec.scenario, &changes, failed.seed)?);
     }
     if code != exit::VACUOUS {
         let program = session.registry.program();
