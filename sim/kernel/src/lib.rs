@@ -25,32 +25,48 @@ pub mod branch;
 pub mod cause;
 pub mod changes;
 pub mod claims;
-pub mod date;
-pub mod diagnosis;
-pub mod diff;
 pub mod error;
-pub mod files;
-pub mod hash;
-pub mod histories;
-pub mod json;
 pub mod kept;
 pub mod library;
 pub mod origin;
-pub mod parallel;
 pub mod replay;
 pub mod result;
-pub mod result_store;
+
 pub mod seeds;
 mod serve;
 pub mod session;
 pub mod shrink;
-pub mod storm;
 pub mod study;
 pub mod sweep;
-pub mod text;
-pub mod tour;
-pub mod trace_file;
 pub mod verify;
 mod worker;
+
+// For the other crates of this workspace. These modules may change with any version.
+#[doc(hidden)]
+pub mod date;
+#[doc(hidden)]
+pub mod diagnosis;
+#[doc(hidden)]
+pub mod diff;
+#[doc(hidden)]
+pub mod files;
+#[doc(hidden)]
+pub mod hash;
+#[doc(hidden)]
+pub mod histories;
+#[doc(hidden)]
+pub mod json;
+#[doc(hidden)]
+pub mod parallel;
+#[doc(hidden)]
+pub mod result_store;
+#[doc(hidden)]
+pub mod storm;
+#[doc(hidden)]
+pub mod text;
+#[doc(hidden)]
+pub mod tour;
+#[doc(hidden)]
+pub mod trace_file;
 
 pub use serve::serve_if_worker;
