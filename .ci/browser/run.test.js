@@ -31,22 +31,31 @@ const spot = (page, text) => page.evaluate((text) => {
 looks(failing);
 
 visit("the votes that broke the claim are followed to their causes by keys", failing, async (page) => {
-  const second = "n5 votes n5, term 2";
+  // Which hosts take part depends on the seed.
+  const violation = /(n\d) voted for (n\d) and, after its power loss, for (n\d) \(term (\d+)\)/;
+  const [, voter, before, after, term] = violation.exec(await page.textContent("header"));
+  const [first, second] = [before, after].map((candidate) => `${voter} votes ${candidate}, term ${term}`);
+  const answer = `${voter} vote to ${before}`;
   assert.equal(await chosen(page), second);
-  assert.match(await page.textContent("#details"), /because ofa timer of n5/);
-  for (const [keys, want] of [["v", "one_vote_per_term violated"], ["k", second], ["Escape j j", "n5 votes n4, term 2"], ["c", "n4 vote to n5"]]) {
+  assert.ok((await page.textContent("#details")).includes(after === voter ? `because ofa timer of ${voter}` : `${after} vote to ${voter}`));
+  for (const [keys, want] of [["v", "one_vote_per_term violated"], ["k", second]]) {
     await press(page, keys);
     assert.equal(await chosen(page), want, keys);
   }
-  assert.match(await page.textContent("#details"), /led to.*votes n4.*vote to n4.*sync .*cut off/);
+  await press(page, "Escape j");
+  for (let line = 0; line < 20 && (await chosen(page)) !== first; line++) await press(page, "j");
+  assert.equal(await chosen(page), first);
+  await press(page, "c");
+  assert.equal(await chosen(page), `${before} vote to ${voter}`);
+  assert.match(await page.textContent("#details"), new RegExp(`led to.*votes ${before}.*vote to ${before}.*sync .*cut off`));
   await press(page, "f");
   await page.screenshot({ path: scratch("run-cause.png") });
   await press(page, "e");
-  assert.equal(await chosen(page), "n5 vote to n4");
+  assert.equal(await chosen(page), answer);
   await press(page, "h");
-  assert.notEqual(await chosen(page), "n5 vote to n4");
+  assert.notEqual(await chosen(page), answer);
   await press(page, "l");
-  assert.equal(await chosen(page), "n5 vote to n4");
+  assert.equal(await chosen(page), answer);
   await press(page, "K K K K K K J");
   assert.match(await chosen(page), /^n2 /);
   await press(page, "?");
