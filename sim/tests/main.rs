@@ -23,6 +23,7 @@ mod incidents;
 mod interrupt;
 mod kept_plans;
 mod leases;
+mod library;
 mod lint;
 mod long_results;
 mod measured;

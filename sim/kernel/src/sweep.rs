@@ -45,6 +45,8 @@
 //!
 //! Seeds run on threads unless [`Workers::isolation`] asks for processes, as the command line does.
 
+// For the other crates of this workspace.
+#[doc(hidden)]
 pub mod batch;
 mod commands;
 mod config;

@@ -76,6 +76,7 @@ fn explain(stopped: Stopped, consequence: &str) -> String {
              Run `cause` on this seed with a larger --budget.\n",
             show(budget)
         ),
+        other => format!("\n  The search ended ({other:?}) {consequence}.\n"),
     }
 }
 

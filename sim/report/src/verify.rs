@@ -68,6 +68,7 @@ fn describe(mismatch: &Mismatch) -> String {
         Mismatch::PerturbedProcess(runs) => {
             divergence("a run here, A, and one in a perturbed process, B", runs)
         }
+        other => format!("{other:?}"),
     };
     text + UNSEEDED_TOKIO
 }

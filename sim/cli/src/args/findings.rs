@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use kernel::sweep::{Policy, Tolerance};
 use report::sweep::{Files, Findings};
 
-/// Options of `sweep` and `merge`.
+/// Options of `sweep`, `storm` and `merge`.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "For CI")]
 #[group(id = "findings")]

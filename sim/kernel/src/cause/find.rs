@@ -59,6 +59,7 @@ pub struct CauseResult {
 
 /// Why a search ended before it had measured every instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Stopped {
     /// The caller stopped it.
     Interrupted,

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::kind::Kind;
-use super::runner::Workers;
+use super::runner::{Isolation, Workers};
 use super::spec::RunSpec;
 use super::tally::{Tally, Tolerance};
 use crate::error::Error;
@@ -14,6 +14,9 @@ use crate::seeds::{self, Seeds, Shard};
 use crate::session::Session;
 
 /// The settings of a sweep of one scenario. Start from [`SweepConfig::new`] and change the fields.
+///
+/// An option that changes the result of a seed belongs in [`RunSpec`], which is stored and sent to workers; one
+/// that judges results in [`Policy`]; one about resources in [`Workers`]; any other here.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SweepConfig {
@@ -44,6 +47,20 @@ impl SweepConfig {
     pub fn new(scenario: &str) -> SweepConfig {
         SweepConfig { spec: RunSpec::new(scenario), ..SweepConfig::default() }
     }
+
+    /// Refuses settings that the command line could not express.
+    pub(super) fn validate(&self) -> Result<(), Error> {
+        seeds::shard(&self.shard.to_string()).map_err(Error::usage)?;
+        if let Some(range) = &self.seeds {
+            seeds::seeds(&format!("{range:?}")).map_err(Error::usage)?;
+        }
+        if self.workers.seed_timeout.is_some() && self.workers.isolation == Isolation::Threads {
+            return Err(Error::usage(
+                "a thread cannot be ended, so `seed_timeout` needs `Isolation::Processes`",
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// Where a sweep stores its results.
@@ -53,7 +70,8 @@ pub enum Directory {
     /// Below [`Session::state`], under a name made of the scenario, seeds and options.
     #[default]
     Default,
-    /// In this directory.
+    /// In this directory. Results that it holds of the same executable, scenario and options are not run
+    /// again, so a node must not depend on anything else, such as a static that the caller sets.
     At(PathBuf),
     /// In a subdirectory of this one that is named after the scenario.
     Below(PathBuf),

@@ -50,6 +50,7 @@ pub struct SweepResult {
 
 /// Something that merged results lack.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Gap {
     /// Seeds in the range that no directory has.
     Seeds {

@@ -1,5 +1,5 @@
 //! Second runs within a sweep: every seed that fails, and one of twenty of the others, is run once more in
-//! another process, after other seeds and in perturbed surroundings, and must give the same line, digest and
+//! another worker, after other seeds and in perturbed surroundings, and must give the same line, digest and
 //! all. Which of the others depends on the seed alone, so an interrupted sweep asks for the same ones. What
 //! differs is `flaky`, a verdict of its own: neither of its runs can be believed. A second run leaves
 //! `again` in the line of its seed: `same` or `differs`.

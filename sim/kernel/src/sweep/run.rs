@@ -38,6 +38,7 @@ pub struct Sweep<'a> {
 impl<'a> Sweep<'a> {
     /// Loads the scenario and checks every name in `config`.
     pub fn new(session: &'a Session, mut config: SweepConfig) -> Result<Sweep<'a>, Error> {
+        config.validate()?;
         config.spec.changes.apply_plan();
         let loaded = LoadedSpec::new(session, config.spec.clone())?;
         let scenario = &loaded.scenario;
@@ -61,8 +62,9 @@ impl<'a> Sweep<'a> {
     /// Runs the sweep to its end. Seeds that fail are no error: see [`SweepResult::exit_code`].
     pub fn run(&self) -> Result<SweepResult, Error> {
         let open = self.open()?;
+        let handle = open.handle();
         open.run(&|| false, |_| {})?;
-        Ok(open.handle().finish(None))
+        Ok(handle.finish(None))
     }
 
     /// Locks the directory, reads the results in it and replays the kept plans. Use this in place of
@@ -201,15 +203,18 @@ impl OpenSweep<'_> {
         self.sweep.seeds.count() - self.stored.len() as u64
     }
 
-    /// A handle with which any thread can take the result, also while seeds are still running.
+    /// A handle that takes the result, after [`OpenSweep::run`] or, from another thread, to end the sweep.
     pub fn handle(&self) -> SweepHandle {
         SweepHandle(self.state.clone())
     }
 
     /// Runs the missing seeds until all have finished or `stop` returns true. Every finished seed is stored,
     /// even if an error ends the sweep.
+    ///
+    /// The `observer` runs while the state is locked, so it must not call [`SweepHandle::finish`]. To end the
+    /// sweep, it sets a flag that `stop` reads.
     pub fn run(
-        &self,
+        self,
         stop: Stop<'_>,
         observer: impl FnMut(Event<'_>) + Send + 'static,
     ) -> Result<(), Error> {
@@ -217,13 +222,13 @@ impl OpenSweep<'_> {
         locked(&self.state).observe(Box::new(observer));
         let budget = Duration::from_secs(loaded.scenario.ci.seconds);
         let deadline = config.time_limited.then(|| Instant::now() + budget);
-        let runner = Runner::new(session, loaded, seeds.clone(), self.stored.clone(), deadline);
-        let is_misconfigured = AtomicBool::new(false);
-        let stop_workers = || stop() || is_misconfigured.load(Ordering::SeqCst);
+        let runner = Runner::new(session, loaded, seeds.clone(), self.stored, deadline);
+        let is_over = AtomicBool::new(false);
+        let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
         runner.run(&config.workers, &stop_workers, &mut |result| {
             let mut state = locked(&self.state);
             state.add(&result)?;
-            is_misconfigured.store(state.is_misconfigured(), Ordering::SeqCst);
+            is_over.store(state.is_over(), Ordering::SeqCst);
             Ok(())
         })?;
         if stop() { Ok(()) } else { locked(&self.state).complete() }
@@ -236,7 +241,8 @@ pub struct SweepHandle(Arc<Mutex<State>>);
 
 impl SweepHandle {
     /// Returns the result of the seeds that have finished; those that finish later are dropped. `aborted` is
-    /// the exit code of the interrupt or error that ended the sweep early, if one did.
+    /// the exit code of the error that ended the sweep early, if one did. A sweep that has not run to its end
+    /// never passes: without such a code it counts as interrupted.
     pub fn finish(&self, aborted: Option<i32>) -> SweepResult {
         locked(&self.0).close(aborted)
     }

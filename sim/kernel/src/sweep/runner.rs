@@ -34,7 +34,8 @@ const PROGRAM_TIMEOUT: Duration = Duration::from_secs(3_600);
 #[non_exhaustive]
 pub enum Isolation {
     /// On threads of this process. A seed that aborts, overflows its stack or never yields takes the process
-    /// with it, and neither memory nor wall time is limited.
+    /// with it, and neither memory nor wall time is limited. Second runs share the process too, so they do not
+    /// find a dependence on state that is set once per process.
     #[default]
     Threads,
     /// In copies of this executable, whose `main` must call [`serve_if_worker`](crate::serve_if_worker). A
@@ -106,6 +107,7 @@ impl<'a> Runner<'a> {
         let stop = &|| stop() || failed.load(Ordering::SeqCst);
         let mut first_error = None;
         let mut receive = |news| {
+            let _guard = SetOnPanic(&failed);
             let error = match news {
                 News::Result(result) => finished(result).err(),
                 News::Trouble(error) => Some(error),
@@ -188,6 +190,15 @@ impl<'a> Runner<'a> {
             Task::Again(owed) => rerun::compare(SeedResult::clone(&owed.first), &run),
         };
         let _ = news.send(News::Result(result));
+    }
+}
+
+/// Stops the workers if the caller's code panics, because the panic waits for their threads.
+struct SetOnPanic<'a>(&'a AtomicBool);
+
+impl Drop for SetOnPanic<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_or(std::thread::panicking(), Ordering::SeqCst);
     }
 }
 

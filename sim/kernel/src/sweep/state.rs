@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use seed::evidence::MistakeKind;
+use seed::outcome::exit;
 
 use super::directory::parse_result;
 use super::outcome::SweepResult;
@@ -49,6 +50,8 @@ pub struct State {
     started: Instant,
     /// Whether the first result was that no client succeeds. No other seed is run then.
     is_misconfigured: bool,
+    /// Whether the sweep ran to its end.
+    is_complete: bool,
     /// Whether the result has been taken. Later seeds are dropped.
     is_closed: bool,
     observer: Observer,
@@ -70,6 +73,7 @@ impl State {
             finished: 0,
             started: Instant::now(),
             is_misconfigured: false,
+            is_complete: false,
             is_closed: false,
             observer: Box::new(|_| {}),
         }
@@ -79,13 +83,14 @@ impl State {
         self.observer = observer;
     }
 
-    pub fn is_misconfigured(&self) -> bool {
-        self.is_misconfigured
+    /// Whether further results would be dropped.
+    pub fn is_over(&self) -> bool {
+        self.is_misconfigured || self.is_closed
     }
 
     /// Takes the result of a seed that has just finished.
     pub fn add(&mut self, result: &SeedResult) -> Result<(), Error> {
-        if self.is_misconfigured || self.is_closed {
+        if self.is_over() {
             return Ok(());
         }
         let line = json::to_string(result);
@@ -126,17 +131,28 @@ impl State {
 
     /// Counts what is left after the last seed has run, and sorts the results file.
     pub fn complete(&mut self) -> Result<(), Error> {
+        if self.is_closed {
+            return Ok(());
+        }
         self.count_below(u64::MAX)?;
         let tally = Arc::make_mut(&mut self.result.tally);
         tally.cut_short = !self.is_misconfigured && tally.seeds < self.result.seeds.count();
         tally.partial |= self.is_misconfigured;
-        self.ledger.tidy()
+        self.ledger.tidy()?;
+        self.is_complete = true;
+        Ok(())
     }
 
     /// The result so far. `aborted` is the exit code of whatever ended the sweep early.
     pub fn close(&mut self, aborted: Option<i32>) -> SweepResult {
         self.is_closed = true;
         let unreadable = self.count_below(u64::MAX).err().map(|error| error.code);
+        let unfinished = (!self.is_complete).then_some(exit::INTERRUPTED);
+        let aborted = aborted.filter(|code| *code != exit::OK).or(unreadable).or(unfinished);
+        if !self.is_complete {
+            // A failing seed waits for its second run while others count at once, so these are no fair sample.
+            Arc::make_mut(&mut self.result.tally).partial = true;
+        }
         let passed = self.result.tally.passed();
         let origins =
             self.recorded.as_ref().zip(self.result.origin.as_ref()).filter(|_| passed > 0);
@@ -144,6 +160,6 @@ impl State {
             recorded.not_reproduced(&format!("the failure of {passed} of the listed seeds"), here)
         });
         let elapsed = self.started.elapsed();
-        SweepResult { warning, aborted: aborted.or(unreadable), elapsed, ..self.result.clone() }
+        SweepResult { warning, aborted, elapsed, ..self.result.clone() }
     }
 }

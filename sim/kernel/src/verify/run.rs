@@ -43,6 +43,7 @@ impl VerifyResult {
 
 /// Which runs of a seed differ.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Mismatch {
     /// The hash order canaries of the two runs in this process.
     HashState {

@@ -26,6 +26,7 @@ use crate::session::Session;
 
 /// `argv[0]` of every worker.
 pub(crate) const WORKER_NAME: &str = "worker";
+const NOT_SERVED: &str = "the program's `main` does not call `kernel::serve_if_worker` first";
 /// The interrupt is looked for this often.
 const GLANCE: Duration = Duration::from_millis(50);
 
@@ -86,6 +87,13 @@ impl Process {
     /// Starts a worker and waits until it is ready.
     pub(super) fn start(launch: &Launch, number: u64, stop: Stop<'_>) -> Result<Process, Error> {
         let failure = |text: String| Error::new(exit::IO, format!("worker process: {text}"));
+        let mut own = std::env::args_os();
+        if own.next().is_some_and(|name| name == WORKER_NAME)
+            && own.next().is_some_and(|command| command == *launch.arguments[0])
+        {
+            // This process was meant to be a worker. Each of its own would start more.
+            return Err(failure(NOT_SERVED.to_string()));
+        }
         let mut command = Command::new("/proc/self/exe");
         command.arg0(WORKER_NAME).args(&launch.arguments).process_group(0);
         // Else the allocator maps a writable gigabyte at once, which counts against the worker's limit.
@@ -115,7 +123,9 @@ impl Process {
             Ok(text) if text == expected => Ok(process),
             Ok(_) => Err(Error::data("the scenario or plan was changed during the sweep")),
             Err(Lost::Stopped) => Ok(process),
-            Err(Lost::Died(_, why)) => Err(failure(format!("it did not start: {why}"))),
+            Err(Lost::Died(_, why)) => Err(failure(format!(
+                "it did not start: {why}. Either its inputs have changed, or {NOT_SERVED}"
+            ))),
         }
     }
 

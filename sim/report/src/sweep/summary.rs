@@ -111,6 +111,7 @@ impl Summary<'_> {
                 )
             }
             Gap::Directory(dir) => format!("{} holds no sweep", dir.display()),
+            other => format!("{other:?}"),
         })
     }
 

@@ -1,0 +1,89 @@
+//! A sweep as a library call, on threads of this process: what its result may claim when the caller interferes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kernel::outcome::exit;
+use kernel::session::Session;
+use kernel::sweep::{Directory, Event, Isolation, Sweep, SweepConfig};
+
+use crate::program;
+
+const SCENARIO: &str = "cold_start_elects";
+
+fn session() -> Session {
+    Session::new(kernel::run::leak(crate::tank::registry()))
+}
+
+fn config(test: &str, seeds: u64) -> SweepConfig {
+    let mut config = SweepConfig::new(SCENARIO);
+    config.seeds = Some(0..seeds);
+    config.directory = Directory::At(program::scratch(&format!("library_{test}")));
+    config
+}
+
+#[test]
+fn threads_store_what_worker_processes_store() {
+    let result = Sweep::new(&session(), config("threads", 40)).unwrap().run().unwrap();
+    assert_eq!((result.exit_code(), result.tally.passed()), (exit::OK, 40));
+    assert!(result.tally.again > 0, "some seeds run twice");
+    let out = program::scratch("library_processes");
+    program::json(&format!("sweep {SCENARIO} --seeds 0..40 --out {}", out.display()));
+    let read = |path| std::fs::read_to_string(path).unwrap();
+    assert_eq!(read(result.results), read(out.join("results.jsonl")));
+}
+
+#[test]
+fn a_stopped_sweep_does_not_pass_and_can_be_continued() {
+    let session = session();
+    let sweep = Sweep::new(&session, config("stopped", 100)).unwrap();
+    let open = sweep.open().unwrap();
+    let handle = open.handle();
+    let stop = Arc::new(AtomicBool::new(false));
+    let flag = stop.clone();
+    let observer = move |_: Event<'_>| flag.store(true, Ordering::SeqCst);
+    open.run(&|| stop.load(Ordering::SeqCst), observer).unwrap();
+    for claimed in [None, Some(exit::OK)] {
+        let stopped = handle.finish(claimed);
+        assert!(stopped.tally.passed() > 0);
+        assert_eq!((stopped.exit_code(), stopped.tally.upper_bound()), (exit::INTERRUPTED, None));
+    }
+    drop(handle);
+    let whole = sweep.run().unwrap();
+    assert_eq!((whole.exit_code(), whole.tally.seeds), (exit::OK, 100));
+}
+
+/// If the workers went on, this would run for days.
+#[test]
+#[should_panic(expected = "the observer fails")]
+fn a_panic_of_the_observer_ends_the_sweep() {
+    let session = session();
+    let sweep = Sweep::new(&session, config("panic", u64::MAX)).unwrap();
+    let _ = sweep.open().unwrap().run(&|| false, |_| panic!("the observer fails"));
+}
+
+#[test]
+fn impossible_settings_are_refused() {
+    let session = session();
+    let refusal = |change: fn(&mut SweepConfig)| {
+        let mut config = config("refused", 1);
+        change(&mut config);
+        Sweep::new(&session, config).err().expect("it is refused").text
+    };
+    assert!(refusal(|config| config.shard.number = 0).contains("not a shard"));
+    assert!(refusal(|config| config.seeds = Some(5..5)).contains("holds no seed"));
+    let timeout = refusal(|config| config.workers.seed_timeout = Some(Default::default()));
+    assert!(timeout.contains("Isolation::Processes"), "{timeout}");
+}
+
+/// The `main` of this test program does not serve as a worker.
+#[test]
+fn worker_processes_without_their_entry_point_are_an_error_that_names_it() {
+    let mut config = config("unserved", 1);
+    config.workers.isolation = Isolation::Processes;
+    config.workers.jobs = 1;
+    // The test harness takes the worker's arguments for filters, and rejects this one before it runs any test.
+    config.spec.coverage = true;
+    let error = Sweep::new(&session(), config).unwrap().run().err().expect("no worker starts");
+    assert!(error.text.contains("kernel::serve_if_worker"), "{error}");
+}
