@@ -10,6 +10,7 @@ mod index;
 mod markdown;
 mod report_page;
 mod scenario_page;
+mod stamp;
 mod study_page;
 mod update;
 

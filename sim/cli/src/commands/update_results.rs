@@ -10,9 +10,9 @@ use reproduce::results::{self, Config, Totals};
 /// `update-results`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Scenarios and reports whose pages are meant; without any, all.
+    /// Scenarios and reports whose pages are meant; without any, all but the full tables of reports and long studies.
     pub names: Vec<String>,
-    /// Write nothing; print what would change, and exit 1 if anything would, or if seeds of a page fail.
+    /// Write nothing; print what would change, and exit 1 if anything would. Seeds of a page that fail exit 1 either way.
     #[arg(long)]
     pub check: bool,
 }

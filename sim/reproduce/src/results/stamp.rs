@@ -1,0 +1,27 @@
+//! The line with which a long result records the commit that produced it.
+
+use std::process::Command;
+
+use kernel::session::Session;
+
+/// The line for a result that the program renews with `arguments`. It is empty outside a git repository.
+pub(super) fn stamp(session: &Session, arguments: &str) -> String {
+    let git =
+        |args: &[&str]| Command::new("git").args(args).current_dir(session.root()).output().ok();
+    let Some(head) = git(&["rev-parse", "--short", "HEAD"]).filter(|head| head.status.success())
+    else {
+        return String::new();
+    };
+    let diff = git(&["diff", "--quiet", "HEAD", "--", ".", ":!results"]);
+    let changes = if diff.is_some_and(|diff| diff.status.success()) {
+        ""
+    } else {
+        " with uncommitted changes"
+    };
+    let commit = String::from_utf8_lossy(&head.stdout);
+    let program = session.registry.program();
+    format!(
+        "Produced at commit {}{changes}; renew it with `{program} {arguments}`.\n",
+        commit.trim()
+    )
+}
