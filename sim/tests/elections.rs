@@ -20,7 +20,7 @@ fn sweep(scenario: &str, seeds: u64, sets: &[&str], measure: &str) -> Vec<f64> {
 }
 
 fn quantile(sorted: &[f64], share: f64) -> f64 {
-    sorted[((sorted.len() as f64 * share) as usize).min(sorted.len() - 1)]
+    *host::statistics::quantile(sorted, (share * 1e6).round() as u64).expect("there are values")
 }
 
 fn mean(all: &[f64]) -> f64 {

@@ -5,7 +5,7 @@
 //! next millisecond. An operation asks the faults on its file in the order in which they began, and the first
 //! that hits decides. An injected error excuses a node that exits within a second.
 //!
-//! Not modelled: errors of open, list and rename; the time that a device spends on retries.
+//! Not modelled: errors of open, list, rename and the fsync of a directory; the time that a device spends on retries.
 
 use std::collections::BTreeMap;
 use std::io::{Error, Result};
@@ -24,6 +24,8 @@ use crate::world::env::Env;
 pub(super) const SECTOR: u64 = 512;
 
 /// What befalls single operations; shares are of operations.
+///
+/// This enum is released and exhaustive, so another kind of fault needs a method of its own on `Control`.
 #[derive(Clone, Copy, Debug)]
 pub enum Trouble {
     /// Reads fail.
