@@ -9,6 +9,7 @@
 //! title = "Five servers elect a leader"
 //! about = "At most one server may lead in each term."
 //! profile = "ssd_lan"
+//! boot = "0ns"
 //! duration = "10s"
 //! cluster = { node = "elector", hosts = 5 }
 //! workload = [{ kind = "await_leader", lasts = "2s" }]
@@ -22,6 +23,8 @@
 //!     checks: checks::words(),
 //!     scenarios: vec![("election", SCENARIO)],
 //!     profiles: vec![("ssd_lan", include_str!("../../profiles/ssd_lan.toml"))],
+//!     // Where scenario files would be. Without that directory, the ones above are used.
+//!     home: "elections",
 //!     ..Registry::default()
 //! };
 //! let session = Session::new(kernel::run::leak(registry));
