@@ -562,9 +562,11 @@ def letters_on_one_machine_arrive():
     to, sender = (socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in range(2))
     to.bind("letters")
     sends = threading.Thread(target=lambda: [sender.sendto(b"x", "letters") for _ in range(3000)])
+    # The thread can outlive `join`, and must not receive the signals of the next question.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1, signal.SIGCHLD])
     sends.start()
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     got = sum(len(to.recv(1)) for _ in range(3000))
-    # A signal would find it, and end the process.
     sends.join()
     return got
 
