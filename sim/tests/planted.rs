@@ -9,7 +9,6 @@
 //! earlier event, it is muted while the plant is sought, and must see it when it is not.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
 use std::ops::Range;
 use std::sync::Mutex;
 
@@ -19,9 +18,6 @@ use crate::{program, seeds, update};
 
 /// Seeds that are tried at once.
 const AT_ONCE: u64 = 4;
-/// Update mode searches this many times a plant's limit, and reports a catch beyond the limit. When all seeds
-/// move, some of the hundred searches exceed their limits by chance.
-const UPDATE_FACTOR: u64 = 10;
 /// What reports a node that stops.
 const KERNEL: &str = "kernel";
 
@@ -134,9 +130,9 @@ impl Plant {
     fn is_caught(&self) -> (Range<u64>, Vec<u64>) {
         let Plant { word, check, then, first, scenario, limit, .. } = self;
         let muted: BTreeSet<&str> = first.iter().copied().collect();
-        let recorded = seeds::lookup(&self.seed_name()).filter(|_| !update::enabled());
-        let end = if update::enabled() { limit * UPDATE_FACTOR } else { *limit };
-        for from in recorded.into_iter().chain((0..end).step_by(AT_ONCE as usize)) {
+        let recorded =
+            seeds::lookup(&self.seed_name()).filter(|from| from < limit && !update::enabled());
+        for from in recorded.into_iter().chain((0..*limit).step_by(AT_ONCE as usize)) {
             let range = from..from + AT_ONCE;
             let caught = self.run(range.clone(), &muted);
             let named = |c: &String| c == check || then.contains(&c.as_str());
@@ -153,16 +149,10 @@ impl Plant {
             }
             if update::enabled() {
                 seeds::record(&self.seed_name(), from);
-                if from >= *limit {
-                    // The test harness would capture `eprintln!`.
-                    let note =
-                        format!("RARE  {word}: first caught in seed {seed}, limit {limit}\n");
-                    std::io::stderr().write_all(note.as_bytes()).unwrap();
-                }
             }
             return (range, caught.into_keys().collect());
         }
-        panic!("{check} caught no {word} among {end} seeds of {scenario}");
+        panic!("{check} caught no {word} among {limit} seeds of {scenario}");
     }
 
     /// The check needs no other to catch the plant in the seeds that failed, and without it and what is
