@@ -81,15 +81,14 @@ fn how_things_stand_is_told_without_changing_them() {
     assert!(code == Some(64) && err.contains("n9"), "{code:?} {err}");
 }
 
-/// Whether `cause` finds that the seed's failure was decided in a short interval with a power loss in it.
-fn is_decided_by_a_power_loss(seed: u64) -> bool {
-    let failing = format!("swarm --seed {seed} --plant vote_before_fsync");
-    if program::run(&failing)["violations"][0]["check"] != "one_vote_per_term" {
-        return false;
-    }
+#[test]
+fn the_cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
+    let line = |seed| format!("swarm --seed {seed} --plant vote_before_fsync");
+    let fails = |seed| program::run(&line(seed))["violations"][0]["check"] == "one_vote_per_term";
+    let failing = line(seeds::find("decided_by_power_loss", 0..2000, fails));
     let seen = one(&format!("cause {failing} --branches 12"));
     assert_eq!(seen["check"], "one_vote_per_term");
-    let Some(knee) = seen["knee"].as_array() else { return false };
+    let knee = seen["knee"].as_array().expect("a knee");
     let knee: Vec<u64> = knee.iter().flat_map(Value::as_u64).collect();
     let ladder = seen["ladder"].as_array().expect("a ladder");
     let share = |r: &Value| r["share"].as_f64().expect("a share");
@@ -112,13 +111,8 @@ fn is_decided_by_a_power_loss(seed: u64) -> bool {
             }
         }
     }
-    first < 0.5 && last > 0.9 && inside.contains(&"power_loss".to_string())
-}
-
-/// In other seeds a later fault may decide whether the second vote is requested.
-#[test]
-fn the_cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
-    seeds::find("decided_by_power_loss", 0..2000, is_decided_by_a_power_loss);
+    assert!(first < 0.5 && last > 0.9, "from {first} to {last}");
+    assert!(inside.contains(&"power_loss".to_string()), "{inside:?} within {knee:?}");
     let (code, err) = refused("cause leader_crash --seed 4");
     assert!(code == Some(64) && err.contains("nothing to explain"), "{code:?} {err}");
 }
