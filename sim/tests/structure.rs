@@ -1,5 +1,5 @@
 //! The structure that `sim/docs/architecture.md` describes: which crate may depend on which, that the kernel does
-//! not print, and that modules do not import each other in cycles.
+//! not print, and which modules import each other in a cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -67,16 +67,26 @@ fn the_kernel_does_not_print() {
 }
 
 #[test]
-fn modules_import_no_cycles() {
-    let crates = ["seed", "kernel", "report", "tune", "reproduce", "cli"]
-        .map(|name| format!("sim/{name}/src"));
-    for directory in crates.iter().map(String::as_str).chain(["sim/checks", "workloads", "faults"])
-    {
-        let modules = modules(directory);
-        assert!(modules.len() > 5, "{directory} has only {} modules", modules.len());
-        let cycles = cycles(&modules);
-        assert!(cycles.is_empty(), "{directory}: these imports form cycles: {cycles:#?}");
+fn import_cycles_are_those_that_the_manual_explains() {
+    let manual = fs::read_to_string(Path::new(ROOT).join("sim/docs/architecture.md")).unwrap();
+    let roots = files("rs").into_iter().filter(|path| path.ends_with("lib.rs"));
+    let mut crates = 0;
+    for root in roots {
+        let directory = root.parent().unwrap().strip_prefix(ROOT).unwrap().to_str().unwrap();
+        let name = directory.trim_end_matches("/src");
+        let row = format!("| `{name}` | ");
+        let cells = manual.lines().filter_map(|line| line.strip_prefix(&row)?.split('|').next());
+        let explained: BTreeSet<&str> =
+            cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+        if explained.contains("*") {
+            continue;
+        }
+        crates += 1;
+        let imports = cycles(&modules(directory));
+        let found: BTreeSet<&str> = imports.iter().flat_map(|edge| edge.split(" -> ")).collect();
+        assert_eq!(found, explained, "{name}: these imports form cycles: {imports:#?}");
     }
+    assert!(crates >= 15, "only {crates} crates were found");
 }
 
 #[test]
@@ -158,14 +168,15 @@ fn cycles(modules: &BTreeMap<Module, String>) -> Vec<String> {
             }
         }
     }
-    // An edge is on no cycle if nothing leads to its start, or nothing leaves its end.
-    loop {
-        let before = edges.clone();
-        edges.retain(|(from, to)| {
-            before.iter().any(|e| e.1 == *from) && before.iter().any(|e| e.0 == *to)
-        });
-        if edges.len() == before.len() {
-            return edges.iter().map(|(from, to)| format!("{from} -> {to}")).collect();
+    let reaches = |start: &String, goal: &String| {
+        let mut seen = BTreeSet::from([start]);
+        let mut pending = vec![start];
+        while let Some(module) = pending.pop() {
+            let imported = edges.iter().filter(|(from, _)| from == module).map(|(_, to)| to);
+            pending.extend(imported.filter(|to| seen.insert(to)));
         }
-    }
+        seen.contains(goal)
+    };
+    let cyclic = edges.iter().filter(|(from, to)| reaches(to, from));
+    cyclic.map(|(from, to)| format!("{from} -> {to}")).collect()
 }

@@ -7,10 +7,12 @@
 //! among themselves use four more, which nobody is told of. Left out: transactions, access control, the
 //! groups of KIP-848.
 
+pub(crate) mod schema;
+
 use host::Class;
 use kafka_protocol::messages::ApiKey;
 
-use crate::wire::schema::{Schema, request, response};
+use schema::{Schema, request, response};
 
 /// An api.
 pub(crate) struct Api {

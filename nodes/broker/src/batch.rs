@@ -10,6 +10,7 @@ mod gzip;
 mod lz4;
 mod records;
 mod snappy;
+mod unpack;
 mod walk;
 mod zstd;
 

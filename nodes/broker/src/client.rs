@@ -20,13 +20,15 @@ mod consumer;
 mod groups;
 mod link;
 mod member;
+mod membership;
 mod producer;
 mod queue;
 mod talk;
 
 pub use cluster::Cluster;
 pub use consumer::{Begin, Consumer, Fetched, Patience, Unread};
-pub use member::{Member, Membership, Takes};
+pub use member::{Member, Takes};
+pub use membership::Membership;
 pub use producer::{Producer, Room};
 
 /// How a producer goes about it. `Default` is what kafka-python 2.0 does, but for retries that it has not.

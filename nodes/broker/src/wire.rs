@@ -2,14 +2,13 @@
 //! round for who asks. A frame is one message without the length in front, which is the connection's.
 //!
 //! `kafka-protocol` has the types and their encoding. Its decoder allocates what a count says, so a bounded
-//! reader of our own (`reader`) walks every message first, by the schema of its api and version (`schema`);
+//! reader of our own (`reader`) walks every message first, by the schema of its api and version (`api::schema`);
 //! what it refuses is never decoded. The two messages that carry records are written and read by hand
 //! (`carry`), so that records are shared and not copied. Left out: what requests do.
 
 mod carry;
 mod reader;
 mod refusal;
-pub(crate) mod schema;
 
 #[cfg(test)]
 mod tests;

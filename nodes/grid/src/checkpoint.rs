@@ -23,9 +23,9 @@ use raft_driver::rope::Numbers;
 use raft_driver::rope::Reader;
 use tokio::sync::Notify;
 
+use crate::PAGE;
 use crate::event::GridEvent;
 use crate::memory::{Memory, page_file};
-use crate::region::PAGE;
 
 const CHECKPOINT: Class = Class("checkpoint");
 const COMPACTION: Class = Class("compaction");

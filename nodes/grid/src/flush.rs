@@ -13,8 +13,8 @@ use host::unit::Ratio;
 use host::{Class, Host, OpenMode, Work};
 
 use crate::Config;
+use crate::PAGE;
 use crate::event::GridEvent;
-use crate::region::PAGE;
 use crate::shelf::zeroes;
 
 const FLUSH: Class = Class("log_flush");

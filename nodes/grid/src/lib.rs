@@ -62,3 +62,6 @@ pub const PLANTS: &[(&str, &str)] = &[
 
 /// Every event that a node records, by word.
 pub const EVENTS: &[&[&str]] = &[raft_driver::event::RaftEvent::WORDS, event::GridEvent::WORDS];
+
+/// Bytes of a page.
+const PAGE: u64 = 16 * 1024;

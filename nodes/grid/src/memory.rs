@@ -15,9 +15,10 @@ use host::{
 use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 
 use crate::Config;
+use crate::PAGE;
 use crate::event::GridEvent;
 use crate::place::STRIPES;
-use crate::region::{PAGE, Region, Touched};
+use crate::region::{Region, Touched};
 use crate::shelf::Shelf;
 use crate::store::{Pages, Way};
 use crate::throttle::{HARD, Progress, SOFT, State, Throttle, is_scarce};

@@ -11,9 +11,6 @@
 
 use crate::shelf::Shelf;
 
-/// Bytes of a page.
-pub(crate) const PAGE: u64 = 16 * 1024;
-
 /// In memory.
 const LOADED: u8 = 1;
 /// Changed since the last checkpoint began.

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use host::Chunks;
 
-use crate::region::PAGE;
+use crate::PAGE;
 
 /// Bytes of a page before its checksum.
 pub(crate) const ROOM: usize = PAGE as usize - 4;

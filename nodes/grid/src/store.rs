@@ -13,7 +13,8 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 
-use crate::region::{PAGE, Region, Touched};
+use crate::PAGE;
+use crate::region::{Region, Touched};
 use crate::rows::{self, Gathering, ROW_BYTES, Rows};
 use crate::shelf::{ROOM, Shelf};
 use crate::tree::Tree;

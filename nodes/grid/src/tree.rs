@@ -11,7 +11,7 @@
 //!
 //! Left out: inner pages, one for some hundreds of leaves, which stay in memory anyway.
 
-use crate::region::PAGE;
+use crate::PAGE;
 
 /// Parts of the key space that are counted apart.
 const PARTS: usize = 1 << 14;

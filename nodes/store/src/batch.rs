@@ -29,7 +29,7 @@ use crate::encoding::{Encoded, encode};
 use crate::event::StoreEvent;
 use crate::machine::SharedTable;
 use crate::plants::Plants;
-use crate::server::{GROUP, outcome};
+use crate::proposal::{GROUP, outcome};
 use crate::wire::Reply;
 
 /// A client's write.

@@ -19,6 +19,7 @@ pub mod event;
 mod machine;
 mod pages;
 mod plants;
+mod proposal;
 mod server;
 mod session;
 mod table;

@@ -17,21 +17,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::{Conn, Host, Listener, Members, Mutex, Task, Thread};
 use raft_driver::members::{Changed, Target};
-use raft_driver::rope::Numbers;
-use raft_driver::{Applied, ProposeError, Raft};
+use raft_driver::{ProposeError, Raft};
 
 use crate::Config;
 use crate::batch::{Write, Writes};
-use crate::command::{Answer, Command};
+use crate::command::Command;
 use crate::config::Close;
 use crate::connection::{self, Limits, Outbox};
 use crate::event::StoreEvent;
 use crate::machine::SharedTable;
 use crate::plants::Plants;
+use crate::proposal::{GROUP, outcome, refusal};
 use crate::wire::{Item, Reply, Request, Rule};
 
-/// The store's only Raft group.
-pub(crate) const GROUP: u32 = 1;
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 /// How long the last replies may take to leave.
@@ -297,33 +295,6 @@ fn change(node: &Node, outbox: &Outbox, id: u64, target: Target) {
             },
         );
     });
-}
-
-/// What a proposer of a command is told.
-pub(crate) fn outcome(outcome: Result<Applied, ProposeError>) -> Reply {
-    outcome.map_or_else(refusal, answer)
-}
-
-fn answer(applied: Applied) -> Reply {
-    match Answer::decode(&mut Numbers(&applied.reply)) {
-        Some(Answer::Opened) => Reply::Opened { session: applied.index },
-        Some(Answer::Done { version }) => Reply::Done { version },
-        Some(Answer::Mismatch { version }) => Reply::Mismatch { version },
-        Some(Answer::NoSession) => Reply::NoSession,
-        Some(Answer::Stale) => Reply::Stale,
-        // The state machine found no command and did nothing, on every node alike.
-        Some(Answer::Refused) | None => Reply::Refused { rule: Rule::NoCommand },
-    }
-}
-
-/// `Busy` promises that surely nothing happened, and the client repeats the request on its
-/// strength; so only an error that promises the same may become one.
-fn refusal(error: ProposeError) -> Reply {
-    match error {
-        ProposeError::NotLeader { leader } => Reply::Redirect { leader },
-        ProposeError::Dropped => Reply::Busy,
-        ProposeError::Stopped => Reply::Lost,
-    }
 }
 
 fn look_up(table: &SharedTable, key: &[u8]) -> Reply {

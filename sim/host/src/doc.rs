@@ -6,36 +6,16 @@
 //! another file or the environment.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use crate::settings::{Field, Settings, nearest};
 use crate::text::Places;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+pub use crate::problem::Problem;
 pub use crate::text::FILE_MAX;
 
 const DEPTH_MAX: usize = 32;
-
-/// What is wrong with an input, and where.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    /// `file:line:column`, or `--set`.
-    pub place: String,
-    /// The dotted key; empty for a syntax error.
-    pub key: String,
-    /// What is wrong and what would be right.
-    pub text: String,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.key.is_empty() {
-            return write!(f, "{}: {}", self.place, self.text);
-        }
-        write!(f, "{}: {}: {}", self.place, self.key, self.text)
-    }
-}
 
 /// A value before it has a meaning.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,6 +31,7 @@ mod members;
 mod memory;
 mod net;
 mod plants;
+mod problem;
 pub mod real;
 mod rng;
 pub mod settings;

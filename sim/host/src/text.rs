@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::Path;
 
-use crate::doc::Problem;
+use crate::problem::Problem;
 
 /// Largest input file, in bytes of UTF-8.
 pub const FILE_MAX: usize = 1 << 20;

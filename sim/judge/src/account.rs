@@ -6,8 +6,8 @@
 use crate::datum::Datum;
 use crate::history::{Action, Op, Part, Status, prefix};
 use crate::judgement::Failure;
+use crate::plan::ProgramOrder;
 use crate::plan::in_lists;
-use crate::program_order::ProgramOrder;
 use crate::ways::{Found, search};
 
 /// Answers that are tried.

@@ -10,7 +10,7 @@
 use serde_json::Value;
 
 use crate::history::{Part, Status, prefix};
-use crate::program_order::ProgramOrder;
+use crate::plan::ProgramOrder;
 use crate::ways::{Found, search};
 
 /// What is said of a history.

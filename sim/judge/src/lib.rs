@@ -14,7 +14,6 @@ mod judgement;
 pub mod kafka;
 mod line;
 mod plan;
-mod program_order;
 pub mod recorded;
 mod search;
 mod tried;

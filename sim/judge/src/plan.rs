@@ -7,11 +7,14 @@
 //! For values that grow there are the beginnings of what reads found, and the positions that appends were
 //! told. Operations with the same `effect` differ in nothing but the time they have.
 
+mod program_order;
+
 use std::collections::BTreeMap;
 
 use crate::datum::{Datum, Shape, State, mix};
 use crate::history::{Action, Op, Part, Status};
-use crate::program_order::{self, ProgramOrder};
+
+pub(crate) use program_order::ProgramOrder;
 
 /// What an operation does to a state.
 #[derive(Clone, Debug)]

@@ -22,7 +22,17 @@ mod waiting;
 use crate::datum::{Shape, State, mix};
 use crate::plan::{Kind, Plan};
 use crate::tried::Tried;
-use crate::ways::Way;
+
+/// How to go about it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Way {
+    /// Those that have to return first come first.
+    Steady,
+    /// Those come first that make what a pending read found, or a beginning of it.
+    Keen,
+    /// Choices are dropped as if nobody shunned a value, so that finding nothing means nothing.
+    Bold,
+}
 
 /// What a node costs beside looks at the list; it bounds the memory of what was tried.
 const NODE: u64 = 16;

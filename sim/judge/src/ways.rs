@@ -7,9 +7,8 @@
 //! every machine.
 
 use crate::history::Part;
-use crate::plan::Plan;
-use crate::program_order::ProgramOrder;
-use crate::search::Search;
+use crate::plan::{Plan, ProgramOrder};
+use crate::search::{Search, Way};
 
 /// What the search came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,17 +19,6 @@ pub(crate) enum Found {
     None { reached: i64 },
     /// The budget is used up.
     Budget,
-}
-
-/// How to go about it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
-    /// Those that have to return first come first.
-    Steady,
-    /// Those come first that make what a pending read found, or a beginning of it.
-    Keen,
-    /// Choices are dropped as if nobody shunned a value, so that finding nothing means nothing.
-    Bold,
 }
 
 /// The part of the budget that goes to cheaper questions: one of so many.

@@ -4,21 +4,9 @@
 //! Left out: levels, which are each library's usual one.
 
 use std::borrow::Cow;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::unpack::Sink;
 use super::{BatchError, gzip, lz4, snappy, zstd};
-
-/// Takes what comes out of a codec; an error ends it.
-pub(super) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), BatchError>;
-
-/// Held by who unpacks what needs much memory at once. It guards that memory and has nothing in it, so it
-/// tells nobody anything; a thread that waits for it would else be as busy with its own batch.
-pub(super) static GREAT: Mutex<()> = Mutex::new(());
-
-/// The turn of a batch that needs much memory at once, until it is dropped.
-pub(super) fn great() -> MutexGuard<'static, ()> {
-    GREAT.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Makes room for more bytes: twice as much as before, as vectors do, but never over the cap unless these
 /// bytes themselves are.

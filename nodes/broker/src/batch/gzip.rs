@@ -9,7 +9,7 @@ use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 
 use super::BatchError;
-use super::codec::Sink;
+use super::unpack::Sink;
 
 /// What is unpacked at once.
 const PIECE: usize = 4 << 10;

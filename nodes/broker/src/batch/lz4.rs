@@ -11,7 +11,7 @@ use lz4_flex::block::decompress_into_with_dict;
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
 use super::BatchError;
-use super::codec::Sink;
+use super::unpack::Sink;
 
 const MAGIC: u32 = 0x184d_2204;
 /// How far back a block may refer.

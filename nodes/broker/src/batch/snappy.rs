@@ -6,7 +6,7 @@
 use snap::raw::{Decoder, Encoder, decompress_len};
 
 use super::BatchError;
-use super::codec::{Sink, great};
+use super::unpack::{Sink, great};
 
 const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 /// Magic, version and the oldest version that can read it.

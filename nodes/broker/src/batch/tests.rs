@@ -221,7 +221,7 @@ fn what_needs_much_memory_at_once_has_its_turn() {
     for (codec, packed) in [(Codec::Zstd, zstd), (Codec::Snappy, snappy)] {
         let mut made = 0;
         let mut alone = |piece: &[u8]| {
-            assert!(matches!(codec::GREAT.try_lock(), Err(TryLockError::WouldBlock)));
+            assert!(matches!(unpack::GREAT.try_lock(), Err(TryLockError::WouldBlock)));
             made += piece.len();
             Ok(())
         };

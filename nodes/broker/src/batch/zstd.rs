@@ -12,7 +12,7 @@ use std::io::Read;
 use ::zstd::stream::read::Decoder;
 
 use super::BatchError;
-use super::codec::{Sink, great};
+use super::unpack::{Sink, great};
 
 const MAGIC: u32 = 0xfd2f_b528;
 const WINDOW_LOG_MAX: u8 = 27;

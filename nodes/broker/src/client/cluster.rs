@@ -66,14 +66,6 @@ struct State {
     turns: usize,
 }
 
-/// What a broker says of the cluster.
-pub(crate) struct View {
-    pub(crate) brokers: BTreeMap<i32, Addr>,
-    pub(crate) leaders: BTreeMap<Arc<str>, Vec<Option<i32>>>,
-    /// Whether something that was asked for is not known, or not for long.
-    pub(crate) lacks: bool,
-}
-
 impl Cluster {
     /// The cluster that these members begin, of whom the one that `turn` names is asked first. Its questions
     /// are asked by a task on that thread; asking for a topic that is not there creates none.

@@ -30,7 +30,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::Cluster;
 use super::assign::{Parts, Wish};
-use super::member::Membership;
+use super::membership::Membership;
 use super::talk::{Offsets, by_topic, ms, placed};
 use crate::Place;
 use crate::channel::Channel;

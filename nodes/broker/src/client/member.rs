@@ -15,7 +15,7 @@ use std::time::Duration;
 use host::{Addr, Host, Mono, Thread};
 
 use super::groups::{self, Identity};
-use super::{Begin, Cluster, Consumer, Fetched, Patience, codes, talk};
+use super::{Begin, Cluster, Consumer, Fetched, Membership, codes, talk};
 use crate::Place;
 use crate::channel::Channel;
 use crate::event::GroupEvent as Event;
@@ -24,40 +24,6 @@ use crate::event::GroupEvent as Event;
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long a connection may take.
 const DIAL: Duration = Duration::from_secs(1);
-
-/// How a member goes about it.
-#[derive(Clone, Debug)]
-pub struct Membership {
-    /// The group.
-    pub group: Arc<str>,
-    /// What it reads.
-    pub topics: Vec<Arc<str>>,
-    /// The name under which it comes back after a restart, if it has one.
-    pub instance: Option<String>,
-    /// Whether it reads on what it keeps while others come and go.
-    pub cooperative: bool,
-    /// How long it may be silent.
-    pub session: Duration,
-    /// How long it may take to join again.
-    pub rebalance: Duration,
-    /// How often it says that it is there.
-    pub heartbeat: Duration,
-    /// Whether it says so when it goes; otherwise it commits nothing more either, as after a crash.
-    pub leaves: bool,
-    /// How often it commits; zero: whenever it has done with records.
-    pub commit_every: Duration,
-    /// Where it begins if the group has committed nothing.
-    pub begin: Begin,
-    /// How it reads.
-    pub patience: Patience,
-}
-
-impl Membership {
-    /// Kafka's word for how the leader assigns.
-    pub(super) fn protocol(&self) -> &'static str {
-        if self.cooperative { "cooperative-sticky" } else { "sticky" }
-    }
-}
 
 /// How long a member takes for records.
 #[derive(Clone, Copy, Debug, Default)]

@@ -20,7 +20,6 @@ use kafka_protocol::messages::metadata_response::MetadataResponse;
 use kafka_protocol::messages::{BrokerId, ProducerId};
 
 use super::Patience;
-use super::cluster::View;
 use crate::Place;
 use crate::channel::Channel;
 use crate::wire::{FetchedPartition, Fetching, Produced, ProducedTopic, text, topic_name};
@@ -89,6 +88,14 @@ pub(crate) async fn produce_unanswered(
     batches: Vec<(Place, Bytes)>,
 ) -> io::Result<()> {
     channel.tell(9, &produced(0, Duration::ZERO, batches)).await
+}
+
+/// What a broker says of the cluster.
+pub(crate) struct View {
+    pub(crate) brokers: BTreeMap<i32, Addr>,
+    pub(crate) leaders: BTreeMap<Arc<str>, Vec<Option<i32>>>,
+    /// Whether something that was asked for is not known, or not for long.
+    pub(crate) lacks: bool,
 }
 
 /// Asks who leads these topics.

@@ -11,7 +11,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
-use super::schema::{Group, Kind, Schema};
+use crate::api::schema::{Group, Kind, Schema};
 
 /// Elements of one message that take more memory decoded than on the wire: groups, strings and unknown
 /// tagged fields. Each takes about 200 bytes at most.

@@ -11,8 +11,8 @@ use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 
 use super::reader::{self, Reader, Why};
-use super::schema::Kind;
 use super::{Unserved, response, response_head};
+use crate::api::schema::Kind;
 use crate::api::{self, APIS};
 
 /// Kafka's code for it.

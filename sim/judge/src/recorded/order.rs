@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::view::{Outcome, View};
+use super::view::{NO_ORDER, Outcome, View};
 use crate::datum::{Datum, State, mix};
 use crate::tried::Tried;
 
@@ -238,7 +238,7 @@ pub(crate) fn check(
     (0..tasks.len()).for_each(|i| search.flip(i));
     match search.run(*budget) {
         Ok(None) => {}
-        Ok(Some(i)) => outcome.add(tasks[i].view.shows("", super::report::NO_ORDER.to_string())),
+        Ok(Some(i)) => outcome.add(tasks[i].view.shows("", NO_ORDER.to_string())),
         Err(()) => outcome.spent = true,
     }
     *budget = budget.saturating_sub(search.map.cost);

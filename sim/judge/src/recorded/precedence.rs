@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::view::{Case, View};
 use crate::history::Status;
-use crate::program_order::ProgramOrder;
+use crate::plan::ProgramOrder;
 
 /// The position among `views` of each operation's predecessor.
 fn predecessors(case: &Case<'_>, views: &[View<'_>]) -> Vec<Option<usize>> {

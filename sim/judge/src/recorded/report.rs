@@ -19,8 +19,6 @@ use crate::datum::Datum;
 use crate::history::Status;
 use crate::judgement::Ruling;
 
-/// What is said where there is no more to say.
-pub(crate) const NO_ORDER: &str = "before it everything can be explained, with it nothing can";
 /// The note on a history that offers nothing to check.
 const NOTHING_SUCCEEDED: &str = "no operation succeeded, so nothing was checked";
 /// Operations shown that ended before the failing one began, and that overlap it.

@@ -12,6 +12,9 @@ use super::recording::{Call, Recording};
 use crate::datum::Datum;
 use crate::history::{Op, Status};
 
+/// What is said where there is no more to say.
+pub(crate) const NO_ORDER: &str = "before it everything can be explained, with it nothing can";
+
 /// An operation as it stood at some event.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {

@@ -3,7 +3,7 @@
 
 use bytes::BufMut;
 
-use super::super::schema::{Group, Kind, Schema, request};
+use crate::api::schema::{Group, Kind, Schema, request};
 
 struct Sample {
     out: Vec<u8>,

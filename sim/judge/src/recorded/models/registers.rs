@@ -11,8 +11,7 @@ use crate::recorded::edn::pair;
 use crate::recorded::options::Model;
 use crate::recorded::picture::tame;
 use crate::recorded::precedence::program_order;
-use crate::recorded::report::NO_ORDER;
-use crate::recorded::view::{Case, Outcome, View};
+use crate::recorded::view::{Case, NO_ORDER, Outcome, View};
 use crate::ways::{Found, search};
 
 /// Judges the operations on one value.

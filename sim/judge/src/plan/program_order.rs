@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::plan::Task;
+use super::Task;
 
 /// Maps the position of an operation's invocation to that of its predecessor's. Positions, unlike indices,
 /// stay valid in every prefix of a history.

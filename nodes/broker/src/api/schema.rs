@@ -7,7 +7,7 @@
 //! Left out: what fields mean. That is `kafka-protocol`'s, whose decoder runs once a walk was good.
 
 /// What stands where a field is.
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// So many bytes.
     Fixed(usize),
     /// A string; with `true`, there may be none.
@@ -21,28 +21,28 @@ pub(super) enum Kind {
 }
 
 /// A field, and the first and the last version that has it.
-pub(super) struct Field(pub(super) Kind, pub(super) i16, pub(super) i16);
+pub(crate) struct Field(pub(crate) Kind, pub(crate) i16, pub(crate) i16);
 
 /// A tagged field: its tag, what stands there, and the first version that has it.
-pub(super) struct Tagged(pub(super) u32, pub(super) Kind, pub(super) i16);
+pub(crate) struct Tagged(pub(crate) u32, pub(crate) Kind, pub(crate) i16);
 
 /// Fields in order, and then, in flexible versions, tagged ones.
-pub(super) struct Group {
-    pub(super) fields: &'static [Field],
-    pub(super) tagged: &'static [Tagged],
+pub(crate) struct Group {
+    pub(crate) fields: &'static [Field],
+    pub(crate) tagged: &'static [Tagged],
 }
 
 impl Group {
     /// What stands in the fields that this version has.
-    pub(super) fn kinds(&self, version: i16) -> impl Iterator<Item = &'static Kind> + use<> {
+    pub(crate) fn kinds(&self, version: i16) -> impl Iterator<Item = &'static Kind> + use<> {
         self.fields.iter().filter(move |f| (f.1..=f.2).contains(&version)).map(|f| &f.0)
     }
 }
 
 /// A message, and the first version with compact lengths and tagged fields.
 pub(crate) struct Schema {
-    pub(super) flexible: i16,
-    pub(super) body: &'static Group,
+    pub(crate) flexible: i16,
+    pub(crate) body: &'static Group,
 }
 
 const FIRST: i16 = 0;

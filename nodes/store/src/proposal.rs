@@ -1,0 +1,37 @@
+//! Turns the result of a Raft proposal into the client's reply.
+
+use raft_driver::rope::Numbers;
+use raft_driver::{Applied, ProposeError};
+
+use crate::command::Answer;
+use crate::wire::{Reply, Rule};
+
+/// The store's only Raft group.
+pub(crate) const GROUP: u32 = 1;
+
+/// What a proposer of a command is told.
+pub(crate) fn outcome(outcome: Result<Applied, ProposeError>) -> Reply {
+    outcome.map_or_else(refusal, answer)
+}
+
+fn answer(applied: Applied) -> Reply {
+    match Answer::decode(&mut Numbers(&applied.reply)) {
+        Some(Answer::Opened) => Reply::Opened { session: applied.index },
+        Some(Answer::Done { version }) => Reply::Done { version },
+        Some(Answer::Mismatch { version }) => Reply::Mismatch { version },
+        Some(Answer::NoSession) => Reply::NoSession,
+        Some(Answer::Stale) => Reply::Stale,
+        // The state machine found no command and did nothing, on every node alike.
+        Some(Answer::Refused) | None => Reply::Refused { rule: Rule::NoCommand },
+    }
+}
+
+/// `Busy` promises that surely nothing happened, and the client repeats the request on its
+/// strength; so only an error that promises the same may become one.
+pub(crate) fn refusal(error: ProposeError) -> Reply {
+    match error {
+        ProposeError::NotLeader { leader } => Reply::Redirect { leader },
+        ProposeError::Dropped => Reply::Busy,
+        ProposeError::Stopped => Reply::Lost,
+    }
+}
