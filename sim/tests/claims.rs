@@ -112,6 +112,15 @@ fn predictions(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
 /// nobody feels but writes of 10 KB, and their rate is what it was fitted to.
 const NOT_FORETELLING: [&str; 1] = ["cost.table_write.base"];
 
+/// Where to look first for the effect of a constant. This only shortens the search.
+const TRY_FIRST: [(&str, &str); 5] = [
+    ("cost.interpreter.base", "index_lock_never_holds_log"),
+    ("cost.snapshot_serialize.per_mb", "snapshots_cost_all_data"),
+    ("cost.table_read.per_mb", "compressed_writes_1mb"),
+    ("cost.table_write.per_mb", "compressed_writes_1mb"),
+    ("memory_baseline", "idle_heap_stays_grown"),
+];
+
 /// A load of which CI affords a single seed takes half a minute; a tenth of its rows tells as much.
 fn fewer_rows(scenario: &Scenario) -> Vec<(String, String)> {
     let few = |key: &str| key == "workload.0.rows" && scenario.ci.seeds == 1;
@@ -140,7 +149,9 @@ fn every_fitted_constant_moves_a_prediction() {
     }
     constants.retain(|(_, constant)| !NOT_FORETELLING.contains(&constant.as_str()));
     for (profile, constant) in constants {
-        let moved = all.iter().filter(|s| s.head.profile.0 == profile).any(|scenario| {
+        let mut scenarios: Vec<_> = all.iter().filter(|s| s.head.profile.0 == profile).collect();
+        scenarios.sort_by_key(|s| !TRY_FIRST.contains(&(&constant, &s.name)));
+        let moved = scenarios.into_iter().any(|scenario| {
             let known = scenario.profile.constants.iter().find(|c| c.name == constant);
             let Some((value, _)) = known.and_then(|known| scaled(&known.value, 120)) else {
                 return false;

@@ -1,8 +1,9 @@
 //! How a plant is sought: seeds of a scenario from 0 on, until the check that is there for it trips. Nothing
 //! else may trip but what is named as its consequence, and the same seeds without the plant trip nothing. The
 //! check must tell with all its neighbours muted, and with the check muted as well nothing may be left that
-//! tells. The limit says how rare a catch may be. `sim/regenerate` records in `seeds.txt` where each search
-//! ended, and a normal run tries those seeds first.
+//! tells. The limit says how rare a catch may be. `sim/regenerate` records in `seeds.txt` a seed that catches
+//! each plant. A normal run tests that seed, and searches only if it no longer does. With `WAVETANK_SEARCH_PLANTS=1`,
+//! as in `.ci/run --full`, every plant is searched for.
 //!
 //! Two things cannot be had of every plant, and it says so. A node that stops over what the defect did to it
 //! is reported by the kernel, and nobody can mute that. And where another check sees the same defect at an
@@ -120,37 +121,43 @@ impl Plant {
         tripped
     }
 
-    /// The name under which the first seed of the catching range is recorded.
+    /// The name under which the catching seed is recorded.
     fn seed_name(&self) -> String {
         let scenario = self.scenario.trim_start_matches("sim/tests/").trim_end_matches(".toml");
         format!("plant/{}/{}/{scenario}", self.word, self.check)
     }
 
-    /// Tries ranges of seeds until the plant is caught. Returns the last range, and its seeds that failed.
+    /// Runs `seeds`. If the plant's check trips, returns the first seed where it does, and all seeds that failed.
+    fn catch(&self, seeds: impl IntoIterator<Item = u64>) -> Option<(u64, Vec<u64>)> {
+        let Plant { word, check, then, first, scenario, .. } = self;
+        let caught = self.run(seeds, &first.iter().copied().collect());
+        let named = |c: &String| c == check || then.contains(&c.as_str());
+        assert!(caught.values().flatten().all(named), "{caught:?} by {word} in {scenario}");
+        let (&seed, _) = caught.iter().find(|(_, checks)| checks.contains(*check))?;
+        if !first.is_empty() {
+            let sooner = self.run([seed], &BTreeSet::new());
+            let named = |c: &String| first.contains(&c.as_str()) || named(c);
+            assert!(!sooner.is_empty(), "{word}: seed {seed} with nothing muted");
+            assert!(sooner.values().flatten().all(named), "{sooner:?} by {word}");
+        }
+        Some((seed, caught.into_keys().collect()))
+    }
+
+    /// Tries seeds until the plant is caught. Returns the seeds that were tried, and those of the last batch
+    /// that failed.
     fn is_caught(&self) -> (Range<u64>, Vec<u64>) {
-        let Plant { word, check, then, first, scenario, limit, .. } = self;
-        let muted: BTreeSet<&str> = first.iter().copied().collect();
-        let recorded =
-            seeds::lookup(&self.seed_name()).filter(|from| from < limit && !update::enabled());
-        for from in recorded.into_iter().chain((0..*limit).step_by(AT_ONCE as usize)) {
-            let range = from..from + AT_ONCE;
-            let caught = self.run(range.clone(), &muted);
-            let named = |c: &String| c == check || then.contains(&c.as_str());
-            let all_named = caught.values().flatten().all(named);
-            assert!(all_named, "{caught:?} by {word} in {scenario}");
-            let Some((seed, _)) = caught.iter().find(|(_, checks)| checks.contains(*check)) else {
-                continue;
-            };
-            if !first.is_empty() {
-                let sooner = self.run([*seed], &BTreeSet::new());
-                let named = |c: &String| first.contains(&c.as_str()) || named(c);
-                assert!(!sooner.is_empty(), "{word}: seed {seed} with nothing muted");
-                assert!(sooner.values().flatten().all(named), "{sooner:?} by {word}");
-            }
+        let Plant { word, check, scenario, limit, .. } = self;
+        let must_search = update::enabled() || std::env::var_os("WAVETANK_SEARCH_PLANTS").is_some();
+        let recorded = seeds::lookup(&self.seed_name()).filter(|seed| seed < limit && !must_search);
+        if let Some((seed, failed)) = recorded.and_then(|seed| self.catch([seed])) {
+            return (seed..seed + 1, failed);
+        }
+        for from in (0..*limit).step_by(AT_ONCE as usize) {
+            let Some((seed, failed)) = self.catch(from..from + AT_ONCE) else { continue };
             if update::enabled() {
-                seeds::record(&self.seed_name(), from);
+                seeds::record(&self.seed_name(), seed);
             }
-            return (range, caught.into_keys().collect());
+            return (0..from + AT_ONCE, failed);
         }
         panic!("{check} caught no {word} among {limit} seeds of {scenario}");
     }
@@ -170,10 +177,10 @@ impl Plant {
     }
 }
 
-/// Asserts that seeds `0..end` pass without a plant. Each seed runs in the first test that asks for it.
-fn assert_sound(scenario: &'static str, end: u64) {
+/// Asserts that `seeds` pass without a plant. Each seed runs in the first test that asks for it.
+fn assert_sound(scenario: &'static str, seeds: Range<u64>) {
     static CLAIMED: Mutex<BTreeSet<(&str, u64)>> = Mutex::new(BTreeSet::new());
-    let unclaimed = (0..end).filter(|seed| CLAIMED.lock().unwrap().insert((scenario, *seed)));
+    let unclaimed = seeds.filter(|seed| CLAIMED.lock().unwrap().insert((scenario, *seed)));
     let failed = run_each(scenario, unclaimed);
     assert!(failed.is_empty(), "{scenario} without a plant: {failed:?}");
 }
@@ -183,10 +190,10 @@ fn assert_sound(scenario: &'static str, end: u64) {
 pub fn all_are_caught(plants: &[Plant]) {
     update::require_marker("plants");
     for plant in plants {
-        let (range, failed) = plant.is_caught();
+        let (tried, failed) = plant.is_caught();
         if plant.check != KERNEL {
             plant.is_told_by_its_check(failed);
         }
-        assert_sound(plant.scenario, range.end);
+        assert_sound(plant.scenario, tried);
     }
 }
