@@ -10,7 +10,6 @@ use clap::{Args, Command, Subcommand, ValueEnum};
 use host::unit::parse_duration;
 
 use super::man::Man;
-use super::members::Members;
 use super::{NODES, Node};
 
 const ABOUT: &str = "Runs the node code that the simulator runs, on real sockets and a real disk, \
@@ -102,6 +101,35 @@ pub enum Format {
     Human,
     /// For machines: one JSON object.
     Json,
+}
+
+/// What is asked about members.
+#[derive(Debug, Subcommand)]
+pub enum Members {
+    /// Say who votes and who learns
+    Show {
+        #[command(flatten)]
+        whom: Whom,
+    },
+    /// Let hosts vote, once they have most of the log; also learners
+    Add {
+        /// Their ids
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<u64>,
+        /// They are to learn, and not to vote
+        #[arg(long)]
+        learner: bool,
+        #[command(flatten)]
+        whom: Whom,
+    },
+    /// Let hosts neither vote nor learn any more
+    Remove {
+        /// Their ids
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<u64>,
+        #[command(flatten)]
+        whom: Whom,
+    },
 }
 
 /// A value on its way into the store.

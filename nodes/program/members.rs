@@ -7,40 +7,10 @@
 
 use std::time::Duration;
 
-use clap::Subcommand;
 use store::client::{Client, Membership, Target};
 
-use super::args::Whom;
+use super::args::{Members, Whom};
 use super::show::Answer;
-
-/// What is asked about members.
-#[derive(Debug, Subcommand)]
-pub enum Members {
-    /// Say who votes and who learns
-    Show {
-        #[command(flatten)]
-        whom: Whom,
-    },
-    /// Let hosts vote, once they have most of the log; also learners
-    Add {
-        /// Their ids
-        #[arg(required = true, value_name = "ID")]
-        ids: Vec<u64>,
-        /// They are to learn, and not to vote
-        #[arg(long)]
-        learner: bool,
-        #[command(flatten)]
-        whom: Whom,
-    },
-    /// Let hosts neither vote nor learn any more
-    Remove {
-        /// Their ids
-        #[arg(required = true, value_name = "ID")]
-        ids: Vec<u64>,
-        #[command(flatten)]
-        whom: Whom,
-    },
-}
 
 /// What becomes of the members.
 pub enum Change {

@@ -69,38 +69,45 @@ fn the_kernel_does_not_print() {
 #[test]
 fn import_cycles_are_those_that_the_manual_explains() {
     let manual = fs::read_to_string(Path::new(ROOT).join("sim/docs/architecture.md")).unwrap();
-    let roots = files("rs").into_iter().filter(|path| path.ends_with("lib.rs"));
-    let mut crates = 0;
+    let mut roots = files("rs");
+    roots.retain(|path| path.ends_with("lib.rs") || path.ends_with("nodes/program/mod.rs"));
+    assert!(roots.len() >= 15, "only {} crates were found", roots.len());
     for root in roots {
         let directory = root.parent().unwrap().strip_prefix(ROOT).unwrap().to_str().unwrap();
         let name = directory.trim_end_matches("/src");
         let row = format!("| `{name}` | ");
         let cells = manual.lines().filter_map(|line| line.strip_prefix(&row)?.split('|').next());
-        let explained: BTreeSet<&str> =
-            cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
-        if explained.contains("*") {
-            continue;
+        let explained: BTreeSet<Cycle> = cells
+            .map(|cell| cell.split('`').skip(1).step_by(2).map(String::from).collect())
+            .collect();
+        let modules = modules(directory);
+        assert!(!modules.is_empty(), "{name} has no modules");
+        if !explained.iter().flatten().any(|module| module == "*") {
+            assert_eq!(cycles(&modules), explained, "{name}: found, and explained");
         }
-        crates += 1;
-        let imports = cycles(&modules(directory));
-        let found: BTreeSet<&str> = imports.iter().flat_map(|edge| edge.split(" -> ")).collect();
-        assert_eq!(found, explained, "{name}: these imports form cycles: {imports:#?}");
     }
-    assert!(crates >= 15, "only {crates} crates were found");
 }
 
 #[test]
 fn a_cycle_is_found_at_any_depth_and_in_any_spelling() {
-    let find = |sources: &[(&str, &str)]| {
+    let find = |sources: &[(&str, &str)]| -> Vec<String> {
         let module = |path: &str| path.split("::").map(str::to_string).collect();
-        cycles(&sources.iter().map(|(path, code)| (module(path), code.to_string())).collect())
+        let modules = sources.iter().map(|(path, code)| (module(path), code.to_string()));
+        cycles(&modules.collect())
+            .into_iter()
+            .map(|cycle| Vec::from_iter(cycle).join(" "))
+            .collect()
     };
     let a = ("a::x", "use crate::{b::{self, Item}, c};");
     assert!(find(&[a, ("b", "use crate::c::f;"), ("c", "")]).is_empty());
-    assert_eq!(find(&[a, ("b", ""), ("c", "let x = crate::a::f();")]), ["a -> c", "c -> a"]);
-    let nested = [("a::x", "use super::y::Y;"), ("a::y", "use crate::a::x::X;")];
-    assert_eq!(find(&nested), ["a::x -> a::y", "a::y -> a::x"]);
+    assert_eq!(find(&[a, ("b", ""), ("c", "let x = crate::a::f();")]), ["a c"]);
+    let x = ("a::x", "use super::y::Y;");
+    assert_eq!(find(&[x, ("a::y", "use crate::a::x::X;")]), ["a::x a::y"]);
+    assert_eq!(find(&[x, ("a::y", "use super::X;"), ("a", "pub use x::X;")]), ["a::x a::y"]);
 }
+
+/// Sibling modules that all import each other, directly or not.
+type Cycle = BTreeSet<String>;
 
 type Module = Vec<String>;
 
@@ -151,8 +158,30 @@ fn expand<'a>(mut code: &'a str, mut path: Module, paths: &mut Vec<Module>) -> &
     }
 }
 
-/// The imports between sibling modules that are part of a cycle. A module counts with all of its children.
-fn cycles(modules: &BTreeMap<Module, String>) -> Vec<String> {
+/// The items that modules re-export from their children: the path of the re-export, and that of the item.
+fn re_exports(modules: &BTreeMap<Module, String>) -> BTreeMap<Module, Module> {
+    let mut items = BTreeMap::new();
+    for (module, code) in modules {
+        let mut paths = Vec::new();
+        for keyword in ["pub use ", "pub(crate) use ", "pub(super) use "] {
+            for (at, _) in code.match_indices(keyword) {
+                expand(&code[at + keyword.len()..], module.clone(), &mut paths);
+            }
+        }
+        for path in paths {
+            let child = path.get(..=module.len()).filter(|_| path.starts_with(module));
+            let alias = [module, &path[path.len() - 1..]].concat();
+            if child.is_some_and(|child| modules.contains_key(child)) && alias != path {
+                items.insert(alias, path);
+            }
+        }
+    }
+    items
+}
+
+/// The imports between sibling modules. A module counts with all of its children.
+fn imports(modules: &BTreeMap<Module, String>) -> BTreeSet<(String, String)> {
+    let re_exports = re_exports(modules);
     let mut edges = BTreeSet::new();
     for (module, code) in modules {
         let mut paths = Vec::new();
@@ -161,22 +190,35 @@ fn cycles(modules: &BTreeMap<Module, String>) -> Vec<String> {
                 expand(&code[at..], module.clone(), &mut paths);
             }
         }
-        for path in paths {
-            let common = module.iter().zip(&path).take_while(|(a, b)| a == b).count();
-            if let (Some(from), Some(to)) = (module.get(..=common), path.get(..=common)) {
+        for path in &paths {
+            let common =
+                |path: &Module| module.iter().zip(path).take_while(|(a, b)| a == b).count();
+            let alias = path.get(..=common(path)).filter(|alias| !modules.contains_key(*alias));
+            let path = alias.and_then(|alias| re_exports.get(alias)).unwrap_or(path);
+            if let (Some(from), Some(to)) = (module.get(..=common(path)), path.get(..=common(path)))
+            {
                 edges.insert((from.join("::"), to.join("::")));
             }
         }
     }
-    let reaches = |start: &String, goal: &String| {
-        let mut seen = BTreeSet::from([start]);
-        let mut pending = vec![start];
+    edges
+}
+
+fn cycles(modules: &BTreeMap<Module, String>) -> BTreeSet<Cycle> {
+    let edges = imports(modules);
+    let reachable = |start| {
+        let mut seen = BTreeSet::new();
+        let mut pending: Vec<&String> = vec![start];
         while let Some(module) = pending.pop() {
             let imported = edges.iter().filter(|(from, _)| from == module).map(|(_, to)| to);
-            pending.extend(imported.filter(|to| seen.insert(to)));
+            pending.extend(imported.filter(|to| seen.insert(*to)));
         }
-        seen.contains(goal)
+        seen
     };
-    let cyclic = edges.iter().filter(|(from, to)| reaches(to, from));
-    cyclic.map(|(from, to)| format!("{from} -> {to}")).collect()
+    let reach: BTreeMap<_, _> = edges.iter().map(|(from, _)| (from, reachable(from))).collect();
+    let cycle = |(module, reached): (&&String, &BTreeSet<&String>)| -> Cycle {
+        let leads_back = |other: &&&String| reach.get(*other).is_some_and(|r| r.contains(module));
+        reached.iter().filter(leads_back).map(|other| other.to_string()).collect()
+    };
+    reach.iter().map(cycle).filter(|cycle| !cycle.is_empty()).collect()
 }

@@ -167,7 +167,10 @@ fn what_the_manual_names_is_there() {
                 code.contains(['*', ' ', '\n']) || code.contains("NAME") || code.contains("mine");
             let path = !example && tops.iter().any(|top| code.starts_with(top));
             let function = code.split_once("::").filter(|_| name.ends_with("architecture.md"));
-            let unknown = |(_, name): (&str, &str)| !sources.contains(&format!("fn {name}("));
+            let unknown = |(_, name): (&str, &str)| {
+                !sources.contains(&format!("fn {name}("))
+                    && !sources.contains(&format!("mod {name};"))
+            };
             if path && !root().join(code).exists() || function.is_some_and(unknown) {
                 missing.push(code);
             }
