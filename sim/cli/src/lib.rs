@@ -12,10 +12,12 @@ compile_error!(
 
 mod args;
 mod commands;
+mod compat;
 mod dispatch;
 mod help;
 
-pub use host::text::quoted;
+#[doc(hidden)]
+pub use compat::*;
 use kernel::outcome::exit;
 use kernel::registry::Registry;
 use kernel::session::Session;

@@ -1,0 +1,3 @@
+//! Released items that have moved.
+
+pub use host::text::quoted;
