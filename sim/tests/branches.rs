@@ -81,11 +81,8 @@ fn how_things_stand_is_told_without_changing_them() {
     assert!(code == Some(64) && err.contains("n9"), "{code:?} {err}");
 }
 
-#[test]
-fn the_cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
-    let line = |seed| format!("swarm --seed {seed} --plant vote_before_fsync");
-    let fails = |seed| program::run(&line(seed))["violations"][0]["check"] == "one_vote_per_term";
-    let failing = line(seeds::find("decided_by_power_loss", 0..2000, fails));
+/// Whether `cause` finds that the failure went from unlikely to certain at a power loss.
+fn is_decided_by_a_power_loss(failing: &str) -> bool {
     let seen = one(&format!("cause {failing} --branches 12"));
     assert_eq!(seen["check"], "one_vote_per_term");
     let knee = seen["knee"].as_array().expect("a knee");
@@ -111,8 +108,20 @@ fn the_cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
             }
         }
     }
-    assert!(first < 0.5 && last > 0.9, "from {first} to {last}");
-    assert!(inside.contains(&"power_loss".to_string()), "{inside:?} within {knee:?}");
+    println!("{failing}: from {first} to {last}, with {inside:?} within {knee:?}");
+    first < 0.5 && last > 0.9 && inside.contains(&"power_loss".to_string())
+}
+
+#[test]
+fn the_cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
+    let line = |seed| format!("swarm --seed {seed} --plant vote_before_fsync");
+    let fails =
+        |seed: &u64| program::run(&line(*seed))["violations"][0]["check"] == "one_vote_per_term";
+    // In some failing seeds a later fault decides whether the host votes again, but not in five in a row.
+    let failing = (0..5000).filter(fails).take(5);
+    seeds::find("decided_by_power_loss", failing, |seed| {
+        fails(&seed) && is_decided_by_a_power_loss(&line(seed))
+    });
     let (code, err) = refused("cause leader_crash --seed 4");
     assert!(code == Some(64) && err.contains("nothing to explain"), "{code:?} {err}");
 }

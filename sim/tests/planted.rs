@@ -1,9 +1,11 @@
 //! How a plant is sought: seeds of a scenario from 0 on, until the check that is there for it trips. Nothing
 //! else may trip but what is named as its consequence, and the same seeds without the plant trip nothing. The
 //! check must tell with all its neighbours muted, and with the check muted as well nothing may be left that
-//! tells. The limit says how rare a catch may be. `sim/regenerate` records in `seeds.txt` a seed that catches
-//! each plant. A normal run tests that seed, and searches only if it no longer does. With `WAVETANK_SEARCH_PLANTS=1`,
-//! as in `.ci/run --full`, every plant is searched for.
+//! tells. The limit says how rare a catch may be: one seed in so many. A search that finds none within the
+//! limit must find two within twice the limit, and so on, which tells bad luck from a weaker scenario.
+//!
+//! `sim/regenerate` records in `seeds.txt` a seed that catches each plant. A normal run tests that seed, and
+//! searches only if it misses. With `WAVETANK_SEARCH_PLANTS=1`, as in `.ci/run --full`, every plant is searched for.
 //!
 //! Two things cannot be had of every plant, and it says so. A node that stops over what the defect did to it
 //! is reported by the kernel, and nobody can mute that. And where another check sees the same defect at an
@@ -19,6 +21,8 @@ use crate::{program, seeds, update};
 
 /// Seeds that are tried at once.
 const AT_ONCE: u64 = 4;
+/// A search gives up after this many times its limit.
+const ROUNDS: u64 = 5;
 /// What reports a node that stops.
 const KERNEL: &str = "kernel";
 
@@ -127,20 +131,22 @@ impl Plant {
         format!("plant/{}/{}/{scenario}", self.word, self.check)
     }
 
-    /// Runs `seeds`. If the plant's check trips, returns the first seed where it does, and all seeds that failed.
-    fn catch(&self, seeds: impl IntoIterator<Item = u64>) -> Option<(u64, Vec<u64>)> {
+    /// Runs `seeds`. If the plant's check trips, returns the seeds where it does, and all seeds that failed.
+    fn catch(&self, seeds: impl IntoIterator<Item = u64>) -> Option<(Vec<u64>, Vec<u64>)> {
         let Plant { word, check, then, first, scenario, .. } = self;
         let caught = self.run(seeds, &first.iter().copied().collect());
         let named = |c: &String| c == check || then.contains(&c.as_str());
         assert!(caught.values().flatten().all(named), "{caught:?} by {word} in {scenario}");
-        let (&seed, _) = caught.iter().find(|(_, checks)| checks.contains(*check))?;
+        let catching: Vec<u64> =
+            caught.keys().copied().filter(|seed| caught[seed].contains(*check)).collect();
+        let seed = *catching.first()?;
         if !first.is_empty() {
             let sooner = self.run([seed], &BTreeSet::new());
             let named = |c: &String| first.contains(&c.as_str()) || named(c);
             assert!(!sooner.is_empty(), "{word}: seed {seed} with nothing muted");
             assert!(sooner.values().flatten().all(named), "{sooner:?} by {word}");
         }
-        Some((seed, caught.into_keys().collect()))
+        Some((catching, caught.into_keys().collect()))
     }
 
     /// Tries seeds until the plant is caught. Returns the seeds that were tried, and those of the last batch
@@ -148,18 +154,27 @@ impl Plant {
     fn is_caught(&self) -> (Range<u64>, Vec<u64>) {
         let Plant { word, check, scenario, limit, .. } = self;
         let must_search = update::enabled() || std::env::var_os("WAVETANK_SEARCH_PLANTS").is_some();
-        let recorded = seeds::lookup(&self.seed_name()).filter(|seed| seed < limit && !must_search);
-        if let Some((seed, failed)) = recorded.and_then(|seed| self.catch([seed])) {
+        if let Some(seed) = seeds::lookup(&self.seed_name()).filter(|_| !must_search)
+            && let Some((_, failed)) = self.catch([seed])
+        {
             return (seed..seed + 1, failed);
         }
-        for from in (0..*limit).step_by(AT_ONCE as usize) {
-            let Some((seed, failed)) = self.catch(from..from + AT_ONCE) else { continue };
-            if update::enabled() {
-                seeds::record(&self.seed_name(), seed);
+        let mut catches = 0;
+        for from in (0..ROUNDS * limit).step_by(AT_ONCE as usize) {
+            let Some((catching, failed)) = self.catch(from..from + AT_ONCE) else { continue };
+            catches += catching.len() as u64;
+            if from < catches * limit {
+                if update::enabled() {
+                    seeds::record(&self.seed_name(), catching[0]);
+                }
+                return (0..from + AT_ONCE, failed);
             }
-            return (0..from + AT_ONCE, failed);
         }
-        panic!("{check} caught no {word} among {limit} seeds of {scenario}");
+        panic!(
+            "{check} caught {word} in {catches} of {} seeds of {scenario}, less than one in {limit}; \
+             aim the scenario's faults better",
+            ROUNDS * limit
+        );
     }
 
     /// The check needs no other to catch the plant in the seeds that failed, and without it and what is
