@@ -27,13 +27,13 @@ use table::Figures;
 const USAGE: &str = "\
 cargo bench                  the whole table, in ten minutes; instructions need valgrind
 cargo bench -- SCENARIO...   these alone, by name or file: under the seeds of their kept row, else ten
-cargo bench -- --update      the whole table, written to results/measured/bench.md
+cargo bench -- --update      the whole table, for `sim/regenerate results/measured/bench.md`
 cargo bench -- --check       a line for each of the short rows that is 3 % off that table";
 const KEPT: &str = "results/measured/bench.md";
 const PREFACE: &str = "\
 # What seeds cost
 
-Written by `cargo bench -- --update`; never edited. [The method, and the machine](speed.md).
+Generated; never edited. [The method, and the machine](speed.md).
 The last three columns are all instructions of the seed, divided by its frames, its syncs and its polls.
 ";
 /// A server that is not ours, and as many requests as `redis::REQUESTS`.
@@ -179,7 +179,7 @@ fn check() -> Result<(), String> {
     for (at, row) in ROWS.iter().enumerate().filter(|(_, row)| row.watched) {
         let each = instructions::of(at, row.seeds, &[])? / row.seeds;
         match table::change(&kept, row.what, each) {
-            Some(change) => println!("SPEED  {change}; `cargo bench -- --update` keeps that"),
+            Some(change) => println!("SPEED  {change}; `sim/regenerate {KEPT}` keeps that"),
             None => println!("as kept  {}: {} thousand instructions", row.what, each / 1000),
         }
     }
