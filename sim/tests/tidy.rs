@@ -72,7 +72,11 @@ fn one_word_is_one_file_and_one_registry_line() {
 fn every_test_file_is_compiled() {
     let tests =
         ["faults/tests", "nodes/tests", "nodes/store/tests", "sim/host/tests", "sim/judge/tests"];
-    report(tests.iter().flat_map(|top| undeclared_modules(top, "main.rs")).collect());
+    let mut broken = undeclared_modules("sim/tests", "main.rs");
+    // A crate of its own.
+    broken.retain(|line| !line.starts_with("sim/tests/released_api/"));
+    broken.extend(tests.iter().flat_map(|top| undeclared_modules(top, "main.rs")));
+    report(broken);
 }
 
 #[test]
