@@ -6,17 +6,18 @@
 //! it: somebody has to print, read arguments and files, and wait for signals.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
 
-#[cfg(not(madsim))]
+// Clippy always sees the real program, so that linting it needs no second set of dependencies.
+#[cfg(any(not(madsim), clippy))]
 mod program;
 
-#[cfg(madsim)]
+#[cfg(all(madsim, not(clippy)))]
 fn main() {
     use std::io::Write;
     let _ = writeln!(std::io::stderr(), "wavetank-node is the real program: use `cargo real`");
     std::process::exit(64);
 }
 
-#[cfg(not(madsim))]
+#[cfg(any(not(madsim), clippy))]
 fn main() -> std::process::ExitCode {
     program::main()
 }

@@ -1,6 +1,6 @@
 //! Tests of real `wavetank-node` processes. `cargo real-test` runs them, one at a time: see `process::alone`.
 
-#![cfg(not(madsim))]
+#![cfg(any(not(madsim), clippy))]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
 
 // Shared by the tests below.

@@ -10,9 +10,10 @@ use crate::program::{json, scratch};
 #[test]
 fn both_sides_meet_the_same_kills_and_changes() {
     let dir = scratch("compare");
-    let all =
-        json(&format!("compare {} --runs 2 --kills 3 --steady 3s --rate 40/s", dir.display()))
-            .remove(0);
+    // Without this, `compare` falls back to loopback where it cannot create network namespaces.
+    let links = std::env::var_os("CI_REQUIRE_TOOLS").map_or("", |_| "--links namespaces");
+    let line = format!("compare {} --runs 2 --kills 3 --steady 3s --rate 40/s", dir.display());
+    let all = json(&format!("{line} {links}")).remove(0);
     assert!(is_empty(&dir));
     assert!(all["profile"].as_str().unwrap().contains("Measured on "));
     for side in ["real", "simulated"] {
