@@ -68,7 +68,7 @@ fn transcripts_in_the_manual_are_golden() {
                 let result = format!("results/studies/{name}.txt");
                 fs::read_to_string(root().join(result)).unwrap()
             }
-            _ if !is_installed(&words) => continue,
+            _ if !can_run(&words) => continue,
             _ => stdout(&wavetank(&words)),
         };
         transcript.check(&printed);
@@ -114,10 +114,17 @@ fn files_in_the_manual_are_accepted() {
                 }
                 _ => &["show", &path],
             };
+            seen += 1;
+            let program =
+                block.split("\nprogram = [\"").nth(1).and_then(|rest| rest.split('"').next());
+            if program
+                .is_some_and(|program| !is_installed(program, &format!("a scenario in {name}")))
+            {
+                continue;
+            }
             fs::write(&path, block).unwrap();
             let output = wavetank(command);
             assert!(output.status.success(), "{name}: {output:?}\n{block}");
-            seen += 1;
         }
     }
     assert!(seen >= 5, "{seen} files");
@@ -179,19 +186,22 @@ fn what_the_manual_names_is_there() {
     }
 }
 
-/// A server that is not installed here can't be put in a storm; CI installs those that pages name.
-fn is_installed(words: &[&str]) -> bool {
+/// Whether the program that a command would simulate, if any, is available.
+fn can_run(words: &[&str]) -> bool {
     let program = words.iter().position(|w| *w == "--").and_then(|at| words.get(at + 1));
     let program = program.or(words.get(1).filter(|_| words[0] == "check-program"));
-    // It stands for the reader's own program.
-    if program.is_some_and(|name| name.starts_with("./")) {
-        return false;
-    }
-    // With 5 it is there, and a library of it may make a system call that has no answer.
-    let code = |name: &&str| wavetank(&["check-program", name]).status.code();
-    let installed = program.is_none_or(|name| matches!(code(name), Some(0 | 5)));
+    // A relative path stands for the reader's own program.
+    program.is_none_or(|name| {
+        !name.starts_with("./") && is_installed(name, &format!("`{}`", words.join(" ")))
+    })
+}
+
+/// Whether a program is installed. If not, reports `subject` as skipped; CI installs all that the manual names.
+fn is_installed(program: &str, subject: &str) -> bool {
+    // Exit code 5 means that the program exists, but may make an unsupported system call.
+    let installed = matches!(wavetank(&["check-program", program]).status.code(), Some(0 | 5));
     if !installed {
-        program::skip(&format!("{} is not installed", program.expect("a program was named")));
+        program::skip(&format!("{subject}: {program} is not installed"));
     }
     installed
 }
@@ -206,7 +216,7 @@ fn commands(text: &str) -> Vec<Vec<String>> {
         let words: Vec<&str> = rest[..end].split_whitespace().collect();
         let placeholder =
             |w: &&str| w.chars().all(|c| c.is_ascii_uppercase()) || w.contains(['<', '[']);
-        if !words.is_empty() && !words.iter().any(placeholder) && is_installed(&words) {
+        if !words.is_empty() && !words.iter().any(placeholder) && can_run(&words) {
             found.push(words.iter().map(|w| (*w).to_string()).collect());
         }
     }
