@@ -7,8 +7,8 @@ use seed::outcome::Outcome;
 use seed::registry::Registry;
 
 use crate::bench::{
-    CLASS, Told, WAITED, bears, effects, fault, faults, ms, registry, replayed, talker, telling,
-    told,
+    CLASS, Told, Toy, WAITED, bears, effects, fault, faults, ms, registry, replayed, talker,
+    telling, told,
 };
 
 fn outcome(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
@@ -201,10 +201,14 @@ fn the_wall_clock_steps_and_steps_back() {
 
 // Links and devices.
 
+/// Links with a constant latency, so that a slow round trip is a fault's effect and not the tail of a distribution.
+const STEADY_LINKS: Toy<'_> =
+    Toy { constants: &[("link_latency", "p0 60us, p100 60us")], ..WAITED };
+
 /// The worst round trip and sync of a run, the last of each, and the run.
 fn talks(faults: &str, seed: u64) -> (Outcome, (u64, u64), (u64, u64)) {
     let (registry, story) = telling(talker);
-    let outcome = outcome(registry, faults, seed);
+    let outcome = STEADY_LINKS.outcome(registry, faults, seed);
     let story = told(&story);
     let worst =
         (story.iter().map(|s| s.1).max().unwrap(), story.iter().map(|s| s.2).max().unwrap());
