@@ -1,10 +1,13 @@
-//! How a plant is sought: seeds of a scenario from 0 on, until the check that is there for it trips. Nothing
-//! else may trip but what is named as its consequence, and the same seeds without the plant trip nothing. The
-//! check must tell with all its neighbours muted, and with the check muted as well nothing may be left that
-//! tells. The limit says how rare a catch may be: one seed in so many. A search that finds none within the
-//! limit must find two within twice the limit, and so on, which tells bad luck from a weaker scenario.
+//! Tests an injected bug (a plant): runs seeds of a scenario from 0 on, until the check that should catch it fires.
+//! No other check may fire, except those named as its consequences, and the same seeds must pass without the bug.
+//! One seed must also isolate the check: it fires with the related checks muted, and the seed passes once it is
+//! muted too. Not every seed can do that, because a muted run goes on and may meet other consequences of the bug,
+//! and ends sooner if an `eventually` check is muted.
 //!
-//! `sim/regenerate` records in `seeds.txt` a seed that catches each plant. A normal run tests that seed, and
+//! The limit says how rare a catch may be: one seed in so many. A search that finds none within the limit must
+//! find two within twice the limit, and so on, which tells bad luck from a weaker scenario.
+//!
+//! `sim/regenerate` records in `seeds.txt` a seed that isolates each check. A normal run tests that seed, and
 //! searches only if it misses. With `WAVETANK_SEARCH_PLANTS=1`, as in `.ci/run --full`, every plant is searched for.
 //!
 //! Two things cannot be had of every plant, and it says so. A node that stops over what the defect did to it
@@ -131,64 +134,72 @@ impl Plant {
         format!("plant/{}/{}/{scenario}", self.word, self.check)
     }
 
-    /// Runs `seeds`. If the plant's check trips, returns the seeds where it does, and all seeds that failed.
-    fn catch(&self, seeds: impl IntoIterator<Item = u64>) -> Option<(Vec<u64>, Vec<u64>)> {
+    /// Runs `seeds`, and returns those in which the plant's check fires.
+    fn catching(&self, seeds: impl IntoIterator<Item = u64>) -> Vec<u64> {
         let Plant { word, check, then, first, scenario, .. } = self;
         let caught = self.run(seeds, &first.iter().copied().collect());
         let named = |c: &String| c == check || then.contains(&c.as_str());
         assert!(caught.values().flatten().all(named), "{caught:?} by {word} in {scenario}");
         let catching: Vec<u64> =
             caught.keys().copied().filter(|seed| caught[seed].contains(*check)).collect();
-        let seed = *catching.first()?;
-        if !first.is_empty() {
+        if let Some(&seed) = catching.first().filter(|_| !first.is_empty()) {
             let sooner = self.run([seed], &BTreeSet::new());
             let named = |c: &String| first.contains(&c.as_str()) || named(c);
             assert!(!sooner.is_empty(), "{word}: seed {seed} with nothing muted");
             assert!(sooner.values().flatten().all(named), "{sooner:?} by {word}");
         }
-        Some((catching, caught.into_keys().collect()))
+        catching
     }
 
-    /// Tries seeds until the plant is caught. Returns the seeds that were tried, and those of the last batch
-    /// that failed.
-    fn is_caught(&self) -> (Range<u64>, Vec<u64>) {
-        let Plant { word, check, scenario, limit, .. } = self;
+    /// Whether only the plant's check fires in `seed` with the related checks muted, and none once it is muted too.
+    fn isolates_its_check(&self, seed: u64) -> bool {
+        let Plant { check, then, first, .. } = self;
+        // The report of a stopped node cannot be muted.
+        if *check == KERNEL {
+            return true;
+        }
+        let related = then.iter().chain(*first).chain(DIVERGED).copied().filter(|c| c != check);
+        let mut muted: BTreeSet<&str> = related.collect();
+        if self.run([seed], &muted).get(&seed) != Some(&only(check)) {
+            return false;
+        }
+        muted.insert(check);
+        self.run([seed], &muted).is_empty()
+    }
+
+    /// Asserts that the plant is caught, at the recorded seed or by a search. Returns the seeds that were tried.
+    fn assert_caught(&self) -> Range<u64> {
         let must_search = update::enabled() || std::env::var_os("WAVETANK_SEARCH_PLANTS").is_some();
         if let Some(seed) = seeds::lookup(&self.seed_name()).filter(|_| !must_search)
-            && let Some((_, failed)) = self.catch([seed])
+            && self.catching([seed]) == [seed]
+            && self.isolates_its_check(seed)
         {
-            return (seed..seed + 1, failed);
+            return seed..seed + 1;
         }
-        let mut catches = 0;
-        for from in (0..ROUNDS * limit).step_by(AT_ONCE as usize) {
-            let Some((catching, failed)) = self.catch(from..from + AT_ONCE) else { continue };
-            catches += catching.len() as u64;
-            if from < catches * limit {
-                if update::enabled() {
-                    seeds::record(&self.seed_name(), catching[0]);
-                }
-                return (0..from + AT_ONCE, failed);
-            }
-        }
-        panic!(
-            "{check} caught {word} in {catches} of {} seeds of {scenario}, less than one in {limit}; \
-             aim the scenario's faults better",
-            ROUNDS * limit
-        );
+        self.search()
     }
 
-    /// The check needs no other to catch the plant in the seeds that failed, and without it and what is
-    /// named beside it they pass. Muting checks cannot make the other seeds fail, so they do not run again.
-    fn is_told_by_its_check(&self, failed: Vec<u64>) {
-        let Plant { word, check, then, first, .. } = self;
-        let others = then.iter().chain(*first).chain(DIVERGED).copied().filter(|c| c != check);
-        let mut muted: BTreeSet<&str> = others.collect();
-        let alone = self.run(failed, &muted);
-        let checks: BTreeSet<String> = alone.values().flatten().cloned().collect();
-        assert_eq!(checks, only(check), "{word}: {check} alone");
-        muted.insert(check);
-        let left = self.run(alone.into_keys(), &muted);
-        assert!(left.is_empty(), "{left:?} by {word} without {check} and {then:?}");
+    /// Tries seeds from 0 on, until the catches are frequent enough and one of them isolates the check.
+    fn search(&self) -> Range<u64> {
+        let Plant { word, check, scenario, limit, .. } = self;
+        let budget = ROUNDS * limit;
+        let mut catches = 0;
+        let mut isolating = None;
+        for from in (0..budget).step_by(AT_ONCE as usize) {
+            let catching = self.catching(from..from + AT_ONCE);
+            catches += catching.len() as u64;
+            isolating =
+                isolating.or_else(|| catching.into_iter().find(|s| self.isolates_its_check(*s)));
+            if let Some(seed) = isolating.filter(|_| from < catches * limit) {
+                if update::enabled() {
+                    seeds::record(&self.seed_name(), seed);
+                }
+                return 0..from + AT_ONCE;
+            }
+        }
+        let caught = format!("{check} caught {word} in {catches} of {budget} seeds of {scenario}");
+        assert!(catches == 0 || isolating.is_some(), "{caught}, but none isolates the check");
+        panic!("{caught}, less than one in {limit}; aim the scenario's faults better");
     }
 }
 
@@ -205,10 +216,7 @@ fn assert_sound(scenario: &'static str, seeds: Range<u64>) {
 pub fn all_are_caught(plants: &[Plant]) {
     update::require_marker("plants");
     for plant in plants {
-        let (tried, failed) = plant.is_caught();
-        if plant.check != KERNEL {
-            plant.is_told_by_its_check(failed);
-        }
+        let tried = plant.assert_caught();
         assert_sound(plant.scenario, tried);
     }
 }
