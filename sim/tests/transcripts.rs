@@ -23,8 +23,12 @@ const PROGRAM: &str = "cargo wavetank ";
 /// The command that takes no arguments.
 const TOUR: &str = "cargo run --release";
 
+fn failing_page(seed: u64) -> Output {
+    wavetank(&["run", "swarm", "--seed", &seed.to_string(), "--plant", "vote_before_fsync"])
+}
+
 /// The failing seed of the manual, which other tests use too. They need a forgotten vote as the only
-/// violation, an undisturbed first term, and neighbours that pass.
+/// violation, a story that shows the power loss, an undisturbed first term, and neighbours that pass.
 #[test]
 fn a_vote_is_forgotten_in_some_seed() {
     let run = |seed: u64| program::run(&format!("swarm --seed {seed} --plant vote_before_fsync"));
@@ -34,6 +38,7 @@ fn a_vote_is_forgotten_in_some_seed() {
         let [violation] = &violations[..] else { return false };
         violation["check"] == "one_vote_per_term"
             && violation.to_string().contains("after its power loss")
+            && stdout(&failing_page(seed)).contains("power lost")
             && recorded::has_calm_start_and_lost_messages(seed)
             && [seed - 1, seed + 1].iter().all(|other| run(*other)["verdict"] == "pass")
     });
@@ -43,8 +48,7 @@ fn a_vote_is_forgotten_in_some_seed() {
 
 #[test]
 fn the_failing_page_of_a_plant_is_golden() {
-    let seed = seeds::get("forgotten_vote").to_string();
-    let output = wavetank(&["run", "swarm", "--seed", &seed, "--plant", "vote_before_fsync"]);
+    let output = failing_page(seeds::get("forgotten_vote"));
     assert_eq!(output.status.code(), Some(1));
     let mask = |line: &str| match line.split_once("; digest ") {
         Some((before, _)) => format!("{before}; digest ............\n"),
