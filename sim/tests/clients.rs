@@ -241,7 +241,9 @@ fn a_server_that_a_fault_hangs_before_the_first_write_is_a_finding() {
     }
     let lab = Lab::new("hangs");
     lab.file("store.py", STORE);
-    let server = "sh -c 'test -e lock && sleep 1000; touch lock; exec store.py 0.0.0.0 fsync'";
+    // Without `sync`, the final power loss could remove the lock and so cure the hang.
+    let server =
+        "sh -c 'test -e lock && sleep 1000; touch lock; sync; exec store.py 0.0.0.0 fsync'";
     let text = format!(
         "title = 'test'\nprofile = 'ssd_lan'\nduration = '2s'\n[cluster]\nhosts = 1\n\
          program = \"{server}\"\n[[workload]]\nkind = 'wire_put'\nprotocol = 'http'\nport = 8080\n\

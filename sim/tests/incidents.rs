@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use crate::program::{command, json, json_lines, refused, root, run, scratch, wavetank};
+use crate::seeds;
 
 #[test]
 fn each_incident_has_a_source_of_its_own_and_a_cure_beside_it() {
@@ -70,8 +71,11 @@ fn words_and_measures_find_the_night_that_is_alike() {
 fn a_history_that_was_kept_is_judged_as_its_run_was() {
     let file = scratch("kept_history").join("history.edn").display().to_string();
     let mut verdicts = BTreeSet::new();
-    for (seed, plant) in
-        (0..4).flat_map(|seed| [(seed, ""), (seed, "--plant stale_get --mute read_fresh")])
+    let mut seeds: BTreeSet<u64> = (0..4).collect();
+    seeds.insert(seeds::get("plant/stale_get/linearizable/judged"));
+    for (seed, plant) in seeds
+        .into_iter()
+        .flat_map(|seed| [(seed, ""), (seed, "--plant stale_get --mute read_fresh")])
     {
         let line = format!("sim/tests/judged.toml --seed {seed} {plant}");
         let outcome = run(&format!("{line} --keep-history {file}"));
