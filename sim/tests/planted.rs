@@ -1,11 +1,11 @@
 //! Tests an injected bug (a plant): runs seeds of a scenario from 0 on, until the check that should catch it fires.
 //! No other check may fire, except those named as its consequences, and the same seeds must pass without the bug.
 //! One seed must also isolate the check: it fires with the related checks muted, and the seed passes once it is
-//! muted too. Not every seed can do that, because a muted run goes on and may meet other consequences of the bug,
+//! muted too. Not every seed can do that, because a muted run continues and may hit other consequences of the bug,
 //! and ends sooner if an `eventually` check is muted.
 //!
-//! The limit says how rare a catch may be: one seed in so many. A search that finds none within the limit must
-//! find two within twice the limit, and so on, which tells bad luck from a weaker scenario.
+//! At least one seed in `limit` must catch the bug. A search that finds none in `limit` seeds must find two in
+//! twice as many, and so on, which distinguishes bad luck from a weaker scenario.
 //!
 //! `sim/regenerate` records in `seeds.txt` a seed that isolates each check. A normal run tests that seed, and
 //! searches only if it misses. With `WAVETANK_SEARCH_PLANTS=1`, as in `.ci/run --full`, every plant is searched for.
