@@ -26,6 +26,8 @@ pub mod crc;
 mod disk;
 pub mod doc;
 mod event;
+#[doc(hidden)]
+pub mod human;
 mod lock;
 mod members;
 mod memory;
