@@ -1,6 +1,6 @@
-//! The settings of a broker that Kafka has too, under its names and in its units, for who asks. They are read
-//! from the configuration when a broker starts and cannot be changed before the next start. Left out: our
-//! own settings that Kafka has no name for.
+//! The broker settings that have a Kafka equivalent, with Kafka's names and units, for
+//! DescribeConfigs. They are read from the configuration at startup and cannot be changed until the
+//! next start. Settings that Kafka has no name for are not reported.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use host::unit::Size;
 use super::settings::KNOWN;
 use crate::config::Own;
 
-/// How a value is told.
+/// The type of a config value, numbered as in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Flag = 1,
@@ -21,23 +21,23 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The kind of a number up to that one.
+    /// Returns the smallest integer type that holds `max`.
     pub(crate) fn up_to(most: i64) -> Kind {
         if i32::try_from(most).is_ok() { Kind::Int } else { Kind::Long }
     }
 }
 
-/// A setting of a broker.
+/// A broker setting as reported by DescribeConfigs.
 pub(crate) struct Told {
     pub(crate) name: &'static str,
     pub(crate) kind: Kind,
     pub(crate) value: String,
-    /// What it is if nobody says otherwise.
+    /// The default value.
     pub(crate) usual: String,
     pub(crate) about: &'static str,
 }
 
-/// How a value lies in Kafka's configuration.
+/// Formats a value as it appears in a Kafka configuration.
 trait AsKafka {
     const KIND: Kind;
     fn text(&self) -> String;
@@ -78,12 +78,12 @@ fn told<T: AsKafka>(name: &'static str, ours: &str, value: &T, usual: &T) -> Tol
 }
 
 macro_rules! named {
-    ($own:ident $usual:ident: $($name:literal $field:ident;)+) => {
-        vec![$(told($name, stringify!($field), &$own.$field, &$usual.$field)),+]
+    ($config:ident $default:ident: $($name:literal $field:ident;)+) => {
+        vec![$(describe($name, stringify!($field), &$config.$field, &$default.$field)),+]
     };
 }
 
-/// All of them, by name.
+/// Returns all reported broker settings, sorted by name.
 pub(crate) fn all(own: &Own) -> Vec<Told> {
     let usual = Own::default();
     let mut all = named! { own usual:
@@ -119,7 +119,7 @@ mod tests {
     use crate::config::own;
 
     #[test]
-    fn values_are_told_in_kafka_s_units() {
+    fn values_are_reported_in_kafka_units() {
         let all = all(&own(&[("session_timeout", "12s"), ("message_max", "2KiB")]));
         let told = |name: &str| {
             let told = all.iter().find(|told| told.name == name).unwrap();
@@ -129,6 +129,9 @@ mod tests {
         assert_eq!(told("broker.session.timeout.ms"), ("12000".into(), "9000".into()));
         assert_eq!(told("message.max.bytes"), ("2048".into(), "1048588".into()));
         assert_eq!(told("auto.create.topics.enable"), ("true".into(), "true".into()));
-        assert!(all.windows(2).all(|pair| pair[0].name < pair[1].name), "each once");
+        assert!(
+            all.windows(2).all(|pair| pair[0].name < pair[1].name),
+            "names are sorted and unique"
+        );
     }
 }

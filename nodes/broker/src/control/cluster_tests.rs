@@ -1,6 +1,7 @@
-//! Three brokers' control planes on real machines whose requests to the controller are plain calls:
-//! what is wanted of any broker happens, a controller that dies is replaced and fenced by the next,
-//! and a boot is known for one. Consensus is the real one, on sockets and files.
+//! Runs the control planes of three brokers on real hosts, with controller requests made as direct
+//! function calls. Checks that any broker serves requests, that a crashed controller is replaced
+//! and fenced by its successor, and that a restart is recognised as a new boot. Raft uses real
+//! sockets and files.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +34,7 @@ use crate::wire::{text, topic_name};
 
 type Known = Arc<Mutex<BTreeMap<Addr, Control>>>;
 
-/// Calls the broker instead of dialling it.
+/// Calls the target broker directly instead of connecting to it.
 struct Calls(Known);
 
 impl Peers for Calls {
@@ -70,10 +71,11 @@ impl Cluster {
         Cluster { dir, all, known: Known::default(), machines: BTreeMap::new(), boots: 0 }
     }
 
-    /// Boots a broker as far as consensus.
+    /// Boots a broker up to the point where Raft is running.
     fn boot(&mut self, id: u64) {
         let member = &self.all[id as usize - 1];
-        // Random streams of real machines differ by name and process, and this is one process.
+        // A real host seeds its random streams from its name and process. All brokers share this
+        // process, so each boot needs a unique name.
         self.boots += 1;
         let name = format!("{}-{}", member.name, self.boots);
         let machine = Machine::builder(&name, self.dir.join(&member.name)).start().unwrap();
@@ -94,20 +96,20 @@ impl Cluster {
         self.known.lock().insert(self.all[id as usize - 1].client_addr.clone(), control);
     }
 
-    /// What the work comes to, done on that broker's machine.
+    /// Runs `work` on the host of broker `id` and returns its result.
     fn on<T: Send + 'static>(&self, id: u64, work: impl Future<Output = T> + Send + 'static) -> T {
         let (tx, rx) = std::sync::mpsc::channel();
         self.machines[&id].host().thread("test").spawn("test", async move {
             let _ = tx.send(work.await);
         });
-        rx.recv_timeout(Duration::from_secs(30)).expect("it comes to an end in time")
+        rx.recv_timeout(Duration::from_secs(30)).expect("the test task should finish within 30 s")
     }
 
     fn control(&self, id: u64) -> Control {
         self.known.lock()[&self.all[id as usize - 1].client_addr].clone()
     }
 
-    /// The same, for work that needs the broker's part in the control plane.
+    /// Like `run_on`, but passes the broker's `Control` to `work`.
     fn with<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         id: u64,
@@ -116,7 +118,7 @@ impl Cluster {
         self.on(id, work(self.control(id)))
     }
 
-    /// What that broker knows of the metadata once `so` holds.
+    /// Waits until the metadata of broker `id` satisfies `predicate`, and returns the image.
     fn until(&self, id: u64, so: impl Fn(&Image) -> bool + Send + Sync + 'static) -> Arc<Image> {
         self.with(id, |control| async move {
             control.metadata().until(|image| so(image).then_some(())).await;
@@ -132,7 +134,7 @@ impl Cluster {
         })
     }
 
-    /// Ends the process of a broker where it stands.
+    /// Kills a broker's process without a clean shutdown.
     fn crash(&mut self, id: u64) {
         self.known.lock().remove(&self.all[id as usize - 1].client_addr);
         self.machines.remove(&id).unwrap().shutdown();
@@ -144,7 +146,7 @@ impl Cluster {
         })
     }
 
-    /// What a client of that broker is told of a topic that it names.
+    /// Returns the Metadata response of broker `id` for the topic `name`.
     fn ask(&self, id: u64, name: &str, creates: bool) -> MetadataResponseTopic {
         let name = topic_name(name);
         let topic = MetadataRequestTopic::default().with_name(Some(name));
@@ -173,13 +175,13 @@ fn three(name: &str) -> Cluster {
 }
 
 #[test]
-fn any_broker_serves_what_the_controller_decides() {
+fn any_broker_serves_controller_requests() {
     let cluster = three("control");
     let exists = ResponseError::TopicAlreadyExists.code();
     for id in 1..=3 {
         let made = cluster.with(id, |c| async move { c.create_topic("t", 3, 3).await });
         assert_eq!(made, if id == 1 { Ok(()) } else { Err(exists) });
-        // The log may take its time to other brokers than the one that was asked.
+        // Brokers other than the one that served the request may apply the entry later.
         cluster.until(id, |image| image.topics.contains_key("t"));
         let told = cluster.ask(id, "t", false);
         assert_eq!((told.error_code, told.partitions.len()), (0, 3));
@@ -218,7 +220,7 @@ fn any_broker_serves_what_the_controller_decides() {
         let first = if id == 1 { 0 } else { exists };
         assert_eq!(codes, [first, exists, 37, 38, 38, 40, first]);
         let there = cluster.control(id).metadata().whole().topics.contains_key("y");
-        assert!(there || id > 1, "who has a topic made finds it");
+        assert!(there || id > 1, "a new topic is visible on the broker that served the request");
     }
 
     let mut ids: Vec<i64> = (1..=3).flat_map(|id| cluster.ids(id)).collect();
@@ -232,7 +234,7 @@ fn any_broker_serves_what_the_controller_decides() {
 }
 
 #[test]
-fn topics_change_and_go_by_any_broker_and_everybody_hears_of_it() {
+fn topic_changes_through_any_broker_reach_all_brokers() {
     let cluster = three("admin");
     for id in 1..=3 {
         cluster.with(1, |c| async move { c.create_topic("t", 2, 3).await }).unwrap();
@@ -244,7 +246,10 @@ fn topics_change_and_go_by_any_broker_and_everybody_hears_of_it() {
             let kept = c.metadata().image().topics["t"].settings.in_force("retention.ms", &c.own);
             assert_eq!(kept, 5000);
             let gone = c.delete_topics(delete("t")).await.responses.remove(0);
-            assert!(c.metadata().image().topics.is_empty(), "who has it deleted finds it no more");
+            assert!(
+                c.metadata().image().topics.is_empty(),
+                "a deleted topic is gone on the broker that served the request"
+            );
             let again = c.delete_topics(delete("t")).await.responses.remove(0);
             let configured = [right, wrong].map(|told| told.responses[0].error_code);
             [grown.error_code, shrunk.error_code, gone.error_code, again.error_code]
@@ -280,7 +285,7 @@ fn set(topic: &str, name: &str, value: &str) -> IncrementalAlterConfigsRequest {
 }
 
 #[test]
-fn what_leaders_want_is_granted_once_and_everybody_hears_of_it() {
+fn alter_partition_is_applied_once_and_reaches_all_brokers() {
     let cluster = three("wishes");
     cluster.with(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
     for id in 1..=3 {
@@ -302,7 +307,7 @@ fn what_leaders_want_is_granted_once_and_everybody_hears_of_it() {
         });
         assert_eq!(shrunk, (vec![leader as i32], 1));
     }
-    // Whoever asks next waits for the log, so it has all of that by then.
+    // The next request waits for its own log entry, so all earlier entries are in the log by then.
     cluster.with(1, |c| async move { c.create_topic("last", 1, 1).await }).unwrap();
     for id in 1..=3 {
         let image = cluster.until(id, |image| image.topics.contains_key("last"));
@@ -312,7 +317,7 @@ fn what_leaders_want_is_granted_once_and_everybody_hears_of_it() {
 }
 
 #[test]
-fn a_controller_that_dies_is_fenced_by_the_next_and_comes_back_as_another_boot() {
+fn crashed_controller_is_fenced_by_successor_and_rejoins_with_new_epoch() {
     let mut cluster = three("controller");
     cluster.with(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
     let mut ids: BTreeSet<i64> = (1..=3).flat_map(|id| cluster.ids(id)).collect();
@@ -336,7 +341,8 @@ fn a_controller_that_dies_is_fenced_by_the_next_and_comes_back_as_another_boot()
     ids.extend(cluster.ids(dead as u64));
     assert_eq!(ids.len(), 12, "{ids:?}");
 
-    // One that leaves is held for gone at once and not counted on again, though it still lives.
+    // A broker that requests shutdown is fenced immediately and stays fenced, even though it is
+    // still running.
     let leaves = if dead == 1 { 2 } else { 1 };
     cluster.with(leaves, |c| async move { c.leave().await });
     cluster.with(dead as u64, |c| async move {

@@ -1,10 +1,10 @@
-//! What lies in the log of the metadata's group: one decision of the controller, or one wish of a
-//! broker that the image grants or refuses; and what the image answers. Whatever a decision rests
-//! on beside the image travels with the command, settings too, so that every broker comes to the
-//! same image by the same log.
+//! The entries of the metadata log, and the results of applying them. An entry is either a
+//! controller decision or a broker request that the image accepts or rejects. A command carries
+//! every input other than the image, including settings, so that all brokers derive the same image
+//! from the same log.
 //!
-//! What is released stays as it is: a command with more to say gets a kind of its own. A broker that does not
-//! know one ends over it, and refuses one that it knows and that asks for what cannot be.
+//! Released encodings never change: a command that needs more fields gets a new variant. A broker
+//! exits on an unknown command, and rejects a known command with invalid arguments.
 
 use std::sync::Arc;
 
@@ -12,24 +12,25 @@ use super::settings::{self, Settings};
 use crate::coding::{Coded, coded};
 use crate::groups::entry::Entry;
 
-/// The most hosts of a cluster, hence replicas of a partition.
+/// The maximum number of hosts in a cluster, and therefore of replicas of a partition.
 pub(crate) const MAX_HOSTS: usize = 64;
-/// The longest name of a topic, in bytes.
+/// The maximum length of a topic name, in bytes.
 pub(crate) const MAX_NAME: usize = 249;
 
-/// The most partitions that `Command::Create` may ask for: as many as a topic had in the first version.
+/// The maximum partition count of `Command::Create`. This was the per-topic limit in the first
+/// version.
 pub(crate) const MAX_PLAIN: u32 = 64;
-/// The most high watermarks of one command.
+/// The maximum number of high watermarks in one command.
 pub(crate) const MAX_NOTES: usize = 1024;
 
-/// Whom the controller may make a leader.
+/// Which replicas the controller may elect as partition leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Election {
-    /// A replica that is in sync.
+    /// Only an in-sync replica.
     Clean,
-    /// Another only if none that is in sync lives.
+    /// An out-of-sync replica too, but only if no in-sync replica is alive.
     Unclean,
-    /// Any that lives, and rather one that is not in sync; a defect.
+    /// Any live replica, preferring one that is out of sync. Used by an injected bug.
     Any,
 }
 
@@ -46,73 +47,77 @@ impl Coded for Election {
 }
 
 coded! {
-    /// An entry of the log.
+    /// An entry of the metadata log.
     Command {
-        /// A boot of a broker makes itself known. Its `incarnation` was drawn at the boot, so that a
-        /// repetition is known for one. If it `keeps`, which is a defect, it goes on leading what it led
-        /// before, in the epoch that it had; if `empty`, it found no log on its disk.
+        /// Registers one boot of a broker. `incarnation` is chosen randomly at boot, so that
+        /// duplicates can be detected. With `keeps` (an injected bug), the broker keeps leading its
+        /// partitions in their old leader epochs. `empty` means that it found no log on its disk.
         1 Register { broker: i32, incarnation: u128, election: Election, keeps: bool, empty: bool }
-        /// A broker is gone.
+        /// Fences a broker.
         2 Fence { broker: i32, epoch: i64, election: Election }
-        /// It is there again.
+        /// Unfences a broker.
         3 Unfence { broker: i32, epoch: i64, election: Election }
-        /// A topic is wanted; its replicas go to hosts among 1 to `hosts`.
+        /// Creates a topic, with replicas placed on hosts 1 to `hosts`.
         4 Create { hosts: u8, partitions: u32, replication: u8, name: Arc<str> }
-        /// A leader wants other in-sync replicas. The epochs are those that it knows.
+        /// Changes a partition's ISR at its leader's request. The epochs are the leader's view.
         5 Alter {
             topic: u64, partition: u32, broker: i32, broker_epoch: i64, leader_epoch: i32,
             partition_epoch: i32, isr: Vec<i32>
         }
-        /// The high watermarks of these partitions, by topic and number, are at least that.
+        /// Raises high watermarks. Each item is a topic id, a partition index and a lower bound for
+        /// the high watermark.
         6 Watermarks { ends: Vec<(u64, u32, i64)> }
-        /// A broker needs ids for producers; if `afresh`, they count from 0 again, which is a defect.
+        /// Allocates a block of producer ids to a broker. With `afresh` (an injected bug),
+        /// allocation restarts from 0.
         7 Ids { broker: i32, epoch: i64, count: u32, afresh: bool }
-        /// Something about consumer groups, of that kind (`groups::entry`); what it is comes beside it.
+        /// A consumer group entry of the given kind (see `groups::entry`). The entry itself is in
+        /// the proposal's payload.
         8 Group { kind: u8 }
-        /// A topic is gone, with all that was in it.
+        /// Deletes a topic and all its data.
         9 Delete { topic: u64 }
-        /// A topic is wanted that has settings of its own, or more partitions than `Create` may ask for.
+        /// Creates a topic that has setting overrides, or more partitions than `Create` allows.
         10 CreateWith { hosts: u8, partitions: u32, replication: u8, settings: Settings, name: Arc<str> }
-        /// A topic is to have so many partitions; new ones go to hosts among 1 to `hosts`.
+        /// Grows a topic to `partitions` partitions, with new replicas placed on hosts 1 to
+        /// `hosts`.
         11 Extend { topic: u64, hosts: u8, partitions: u32 }
-        /// Settings of a topic change.
+        /// Changes a topic's settings.
         12 Configure { topic: u64, changes: Vec<settings::Change> }
-        /// From now on brokers are not trusted after an unclean stop, and nothing becomes visible while fewer
-        /// replicas than that are in sync.
+        /// Stops trusting a broker's log after an unclean shutdown. From this entry on, the high
+        /// watermark does not advance while the ISR has fewer than `needs` replicas.
         13 Distrust { needs: u8 }
     }
 }
 
 coded! {
-    /// What a proposer is told.
+    /// The result of applying a command, returned to the proposer.
     Answer {
-        /// It is so now; `changed` if it was not before.
+        /// The command succeeded. `changed` is false if the state was already as requested.
         1 Done { changed: bool }
-        /// The broker is known under this epoch.
+        /// The broker is registered with this broker epoch.
         2 Registered { epoch: i64 }
-        /// The topic is there.
+        /// The topic was created with this id.
         3 Created { topic: u64 }
-        /// The partition is so now.
+        /// The partition's state after the ISR change.
         4 Altered { leader: i32, leader_epoch: i32, partition_epoch: i32, isr: Vec<i32> }
-        /// These ids are the broker's, from the first on.
+        /// The broker was allocated the block of producer ids that starts at `first`.
         5 Ids { first: i64 }
-        /// Nothing was done, for the reason that Kafka's error code tells.
+        /// The command was rejected with this Kafka error code.
         6 Refused { code: i16 }
     }
 }
 
-/// Whether a host can have that number.
+/// Whether `id` is a valid host id.
 pub(super) fn is_host(id: i32) -> bool {
     (1..=MAX_HOSTS as i32).contains(&id)
 }
 
 impl Command {
-    /// Whether this version knows all of it.
+    /// Whether this version recognises the command, including the kind of a group entry.
     pub(crate) fn is_known(&self) -> bool {
         !matches!(self, Command::Group { kind } if !Entry::knows(*kind))
     }
 
-    /// Whether it asks for what can be, and does not name more than there can be.
+    /// Whether the command's arguments are valid and within the size limits.
     pub(crate) fn is_sound(&self) -> bool {
         match self {
             Command::Register { broker, .. }
@@ -145,7 +150,7 @@ mod tests {
         settings
     }
 
-    /// One command of each kind, as released versions wrote it.
+    /// One command of each kind, with the encoding that released versions wrote.
     fn commands() -> Vec<(Command, Vec<u8>)> {
         let election = Election::Unclean;
         let epoch = 1 << 40;
@@ -239,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_and_answers_lie_in_bytes_as_they_always_did() {
+    fn command_and_result_encodings_are_stable() {
         for (command, bytes) in commands() {
             assert!(command.is_sound());
             assert_eq!(command.encode(), bytes, "{command:?}");
@@ -253,7 +258,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn other_bytes_are_refused_or_are_what_they_encode_to(
+        fn corrupt_bytes_are_rejected_or_round_trip(
             which in any::<Index>(), changes in prop::collection::vec(any::<(Index, u8)>(), 1..9),
             more in prop::collection::vec(any::<u8>(), 0..40),
         ) {
@@ -276,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_known_and_not_sound() {
+    fn invalid_commands_decode_but_fail_validation() {
         let name = "x".repeat(MAX_NAME + 1).into();
         let long = Command::Create { hosts: 3, partitions: 1, replication: 1, name };
         let many = Command::Watermarks { ends: vec![(1, 1, 1); MAX_NOTES + 1] };

@@ -1,9 +1,9 @@
-//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Any broker says what holds for a topic, and
-//! each what it is set to itself; a change of a topic's settings goes to the controller and is in force on
-//! every broker once that has heard of it. The older of the two requests replaces all that a topic has of
-//! its own.
+//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Any broker describes a topic's
+//! settings, but each broker describes only its own broker settings. Changes to topic settings go
+//! to the controller and take effect on each broker when it applies the log entry. AlterConfigs,
+//! the older request, replaces all of a topic's overrides.
 //!
-//! Left out: changes of a broker's settings while it runs, settings of clients and groups, log levels.
+//! Not supported: changing a broker's settings at runtime, client and group settings, log levels.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,24 +33,24 @@ use super::peers::{Ask, Told};
 use super::serve::code;
 use super::settings::{self, FIXED, KNOWN, MAX_CHANGES, Settings, Wish};
 
-/// What is described: a topic, or a broker.
+/// Kafka's resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// Where a value is from: the topic itself, the broker's configuration, or nobody said anything.
+/// Kafka's config sources: a topic override, the broker's configuration, or the default.
 const OF_TOPIC: i8 = 1;
 const OF_BROKER: i8 = 4;
 const USUAL: i8 = 5;
-/// What is done with a value.
+/// The operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const RESET: i8 = 1;
 const JOIN: i8 = 2;
 const LEAVE: i8 = 3;
-/// The tagged field of a request that was forwarded and is not to be forwarded again.
+/// The tagged field that marks a request as forwarded, so that it is not forwarded again.
 const FORWARDED_TAG: i32 = 1000;
-/// How long somebody who changed settings waits at most for this broker to know of it.
+/// The maximum time that a response waits for this broker to apply the change.
 const SEEN: Duration = Duration::from_secs(1);
 
-/// Why something is refused, with its code.
+/// A Kafka error and its message.
 type No = (ResponseError, String);
 
 fn no(error: ResponseError, why: impl Into<String>) -> No {
@@ -58,10 +58,11 @@ fn no(error: ResponseError, why: impl Into<String>) -> No {
 }
 
 fn unknown(name: &str) -> No {
-    no(ResponseError::UnknownTopicOrPartition, format!("there is no topic `{name}`"))
+    no(ResponseError::UnknownTopicOrPartition, format!("topic `{name}` does not exist"))
 }
 
-/// A setting's value, as an entry that says where it is from, with the others that it goes before.
+/// Builds a config entry from `sources`, ordered by precedence. The first gives the value, and all
+/// are listed as synonyms.
 fn entry(name: &'static str, kind: Kind, from: Vec<(i8, &'static str, String)>) -> Entry {
     let synonyms = from.into_iter().map(|(source, name, value)| {
         DescribeConfigsSynonym::default()
@@ -80,7 +81,7 @@ fn entry(name: &'static str, kind: Kind, from: Vec<(i8, &'static str, String)>) 
 }
 
 impl Control {
-    /// DescribeConfigs.
+    /// Handles DescribeConfigs.
     pub(crate) fn describe_configs(
         &self,
         request: DescribeConfigsRequest,
@@ -119,14 +120,21 @@ impl Control {
                 let topic = self.metadata.with(|image| image.topics.get(name).cloned());
                 Ok(self.topic_entries(&topic.ok_or_else(|| unknown(name))?.settings))
             }
-            // What all brokers would share if it could be changed while they run.
+            // An empty name selects the cluster-wide dynamic settings, and there are none.
             BROKER if name.is_empty() => Ok(Vec::new()),
             BROKER if name == self.me.to_string() => Ok(self.broker_entries()),
             BROKER => Err(no(
                 ResponseError::InvalidRequest,
-                format!("this is broker {}, and each answers for itself alone", self.me),
+                format!(
+                    "this is broker {}, which describes only its own settings; send the request \
+                     to the broker you want described",
+                    self.me
+                ),
             )),
-            _ => Err(no(ResponseError::InvalidRequest, "only topics and brokers have settings")),
+            _ => Err(no(
+                ResponseError::InvalidRequest,
+                "unsupported resource type; only topics and brokers have settings",
+            )),
         }
     }
 
@@ -166,7 +174,7 @@ impl Control {
         std::iter::once(id).chain(told).map(|entry| entry.with_read_only(true)).collect()
     }
 
-    /// AlterConfigs: what is not named is reset.
+    /// Handles AlterConfigs. Settings that the request omits are reset.
     pub(crate) async fn alter_configs(&self, request: AlterConfigsRequest) -> AlterConfigsResponse {
         let resources = request.resources.into_iter().map(|of| {
             let wish = |name: StrBytes, operation: i8, value: Option<StrBytes>| {
@@ -202,7 +210,7 @@ impl Control {
         AlterConfigsResponse::default().with_responses(responses.collect())
     }
 
-    /// IncrementalAlterConfigs.
+    /// Handles IncrementalAlterConfigs.
     pub(crate) async fn incremental_alter_configs(
         &self,
         request: IncrementalAlterConfigsRequest,
@@ -215,7 +223,7 @@ impl Control {
         let forwarded = request.clone().with_unknown_tagged_field(FORWARDED_TAG, Bytes::new());
         let told = self.forward(Ask::Configure(forwarded), until).await;
         let Some((Told::Configured(told), _)) = told else {
-            let why = "no controller answered in time; the settings may be changed all the same";
+            let why = "no response from the controller in time; the settings may still be changed";
             let timed_out = |of: AlterConfigsResource| {
                 result(&of, Err(no(ResponseError::RequestTimedOut, why)))
             };
@@ -223,7 +231,7 @@ impl Control {
             return IncrementalAlterConfigsResponse::default().with_responses(responses);
         };
         if !request.validate_only {
-            // Who asks this broker next shall find what was changed.
+            // Wait for the change, so that the next request to this broker sees it.
             let done = told.responses.iter().zip(&request.resources);
             let done = done.filter(|(told, _)| told.error_code == 0).map(|(_, of)| of);
             let changed: Vec<_> =
@@ -239,7 +247,7 @@ impl Control {
         told
     }
 
-    /// Changes settings of topics, if this broker is the controller.
+    /// Changes topic settings, if this broker is the controller.
     pub(super) async fn serve_configure(
         &self,
         request: IncrementalAlterConfigsRequest,
@@ -277,12 +285,15 @@ impl Control {
         }
     }
 
-    /// What somebody wants to have changed.
+    /// Parses and validates the changes requested for one resource.
     fn changes(&self, of: &AlterConfigsResource) -> Result<Vec<settings::Change>, No> {
         if of.resource_type != TOPIC {
             let why = match of.resource_type {
-                BROKER => "a broker reads its settings when it starts; change its configuration",
-                _ => "only topics and brokers have settings",
+                BROKER => {
+                    "broker settings cannot be changed at runtime; edit the broker's \
+                     configuration and restart it"
+                }
+                _ => "unsupported resource type; only topics and brokers have settings",
             };
             return Err(no(ResponseError::InvalidRequest, why));
         }
@@ -291,7 +302,7 @@ impl Control {
         for config in &of.configs {
             let name = &*config.name;
             if !named.insert(name) || named.len() > MAX_CHANGES {
-                let why = format!("{name} is named twice, or there are too many settings");
+                let why = format!("{name} appears twice, or the request has too many settings");
                 return Err(no(ResponseError::InvalidRequest, why));
             }
             let value = config.value.as_deref();
@@ -301,7 +312,7 @@ impl Control {
                 (LEAVE, Some(value)) => Wish::Leave(value),
                 (RESET, _) => Wish::Reset,
                 _ => {
-                    let why = format!("{name} is to be changed, and the request does not say how");
+                    let why = format!("the change to {name} has an unknown operation or no value");
                     return Err(no(ResponseError::InvalidRequest, why));
                 }
             };

@@ -1,6 +1,6 @@
-//! How topics come, grow, change and go in the image: where the replicas of new partitions lie, and what is
-//! refused because there cannot be such a topic. Left out: what a client's request looks like (`topics`,
-//! `deletion`, `growth`, `configs`).
+//! Creates, grows, reconfigures and deletes topics in the image. This includes replica placement
+//! for new partitions and validation of topic parameters. The client requests are handled in
+//! `topics`, `deletion`, `create_partitions` and `configs`.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::settings::{self, Settings};
 use super::topics::{MAX_PARTITIONS, MAX_PER_TOPIC, is_name};
 
 impl Image {
-    /// Whether such a topic can be created on hosts 1 to `hosts`.
+    /// Checks that a topic with these parameters can be created on hosts 1 to `hosts`.
     pub(crate) fn may_create(
         &self,
         name: &str,
@@ -35,7 +35,8 @@ impl Image {
         self.somebody(hosts)
     }
 
-    /// Whether one of the hosts lives. A client may ask again; after an invalid number it would not.
+    /// Checks that at least one of hosts 1 to `hosts` is alive. Returns a retriable error, because
+    /// clients do not retry after an invalid partition or replica count.
     fn somebody(&self, hosts: u8) -> Result<(), ResponseError> {
         let hosts = hosts.min(MAX_HOSTS as u8);
         match (1..=i32::from(hosts)).any(|host| self.lives(host)) {
@@ -44,15 +45,15 @@ impl Image {
         }
     }
 
-    /// New partitions. Their replicas go round the hosts, those that live first, and they begin where the
-    /// last topic's ended.
+    /// Returns `count` new partitions. Replicas are assigned round-robin, live hosts first,
+    /// continuing where the previous topic ended.
     fn spread(&self, count: u32, hosts: u8, replication: usize) -> Vec<Arc<PartitionState>> {
         let hosts = i32::from(hosts.min(MAX_HOSTS as u8));
         let begin = self.partitions() as i32;
         let state = |number: i32| {
             let first = (begin + number) % hosts;
             let mut around: Vec<i32> = (0..hosts).map(|i| (first + i) % hosts + 1).collect();
-            // The sort is stable, so the circle goes on among those that live.
+            // The sort is stable, so the live hosts stay in round-robin order.
             around.sort_by_key(|host| !self.lives(*host));
             around.truncate(replication);
             let isr: Vec<i32> = around.iter().copied().filter(|host| self.lives(*host)).collect();
@@ -81,7 +82,8 @@ impl Image {
         Ok(Answer::Created { topic: index })
     }
 
-    /// The topic is gone. Whatever begins from now on does so in a later epoch than any before it.
+    /// Deletes a topic. Partitions created later start at a leader epoch above any that this topic
+    /// used.
     pub(super) fn delete(&mut self, topic: u64) -> Result<Answer, Answer> {
         let (_, gone) = self.take_topic(topic)?;
         let last = gone.partitions.iter().map(|state| state.leader_epoch).max().unwrap_or(0);
@@ -89,7 +91,7 @@ impl Image {
         Ok(Answer::Done { changed: true })
     }
 
-    /// Whether a topic can have so many partitions.
+    /// Checks that `topic` can grow to `partitions` partitions.
     pub(crate) fn may_extend(
         &self,
         topic: &Topic,
@@ -127,7 +129,8 @@ impl Image {
         let changed = self.change_topic(topic, |known| {
             let before = known.settings.clone();
             known.settings.change(changes);
-            // What was visible may grow by another rule from now on.
+            // The high watermark may now advance under a different minimum ISR size, so the
+            // eligible replicas are no longer known to be complete.
             known.partitions.iter_mut().filter(|state| !state.eligible.is_empty()).for_each(
                 |state| {
                     Arc::make_mut(state).eligible.clear();

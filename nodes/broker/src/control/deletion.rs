@@ -1,8 +1,9 @@
-//! DeleteTopics. Any broker serves it; what is to go is deleted by the controller, and every broker then
-//! removes its copies (`replicas`). An answer that says so comes when the broker that was asked knows it.
+//! DeleteTopics. Any broker accepts the request. The controller deletes the topics, and every
+//! broker then removes its replicas (see `replicas`). A successful response is sent once the
+//! receiving broker has applied the deletion.
 //!
-//! A topic is deleted by its id, so a request that is carried out late never hits another topic of the same
-//! name. Left out: deletion by ids that a client names, a time in which deletion can be undone.
+//! Topics are deleted by id, so a delayed request never deletes a newer topic with the same name.
+//! Not supported: deletion by client-supplied topic ids, and a grace period for undoing a deletion.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -15,12 +16,13 @@ use super::image::{Image, refused};
 use super::peers::{Ask, Told};
 use super::serve::code;
 
-/// The tagged field of a request that a broker hands on: the topics' ids, in big endian; 0 for one that it
-/// does not know.
+/// The tagged field of a forwarded request that holds the topic ids, big-endian. An id is 0 if the
+/// forwarding broker does not know the topic.
 const IDS_TAG: i32 = 1000;
 
 impl Control {
-    /// DeleteTopics. What may not wait is not forwarded.
+    /// Handles DeleteTopics. A request without a positive timeout is not forwarded to the
+    /// controller.
     pub(crate) async fn delete_topics(&self, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
         let Some(until) = self.until(request.timeout_ms) else {
             return self.serve_delete(request).await;
@@ -29,7 +31,7 @@ impl Control {
         let id = |image: &Image, name: &TopicName| image.topics.get(&***name).map(|t| t.id);
         let before: Vec<Option<u64>> =
             self.metadata.with(|image| names.iter().map(|name| id(image, name)).collect());
-        // Sent again, it is to hit no later topic of that name.
+        // Pin the ids, so that a retry cannot delete a newer topic with the same name.
         let ids = before.iter().flat_map(|id| id.unwrap_or(0).to_be_bytes()).collect();
         let request = request.with_unknown_tagged_field(IDS_TAG, ids);
         let forwarded = Ask::Delete(request.with_timeout_ms(0));
@@ -42,12 +44,12 @@ impl Control {
         for (result, id) in told.responses.iter_mut().zip(before) {
             let unknown = result.error_code == ResponseError::UnknownTopicOrPartition.code();
             if again && unknown && id.is_some() {
-                // An attempt whose end nobody heard has deleted it.
+                // An earlier attempt deleted the topic, but its response was lost.
                 (result.error_code, result.error_message) = (0, None);
             }
             gone.extend(id.filter(|_| result.error_code == 0));
         }
-        // Who asks this broker next shall not find them.
+        // Wait for the deletion, so that the next request to this broker does not see the topics.
         let seen = |image: &Image| gone.iter().all(|id| image.name(*id).is_none());
         self.see(until, seen).await;
         told
@@ -78,10 +80,10 @@ impl Control {
 fn result(name: TopicName, code: i16) -> DeletableTopicResult {
     let why = match ResponseError::try_from_code(code) {
         Some(ResponseError::UnknownTopicOrPartition) => {
-            Some(format!("there is no topic `{}`", &**name))
+            Some(format!("topic `{}` does not exist", &**name))
         }
         Some(ResponseError::RequestTimedOut) => {
-            Some("no controller answered in time; the topic may be deleted all the same".into())
+            Some("no response from the controller in time; the topic may still be deleted".into())
         }
         error => error.map(|error| error.to_string()),
     };

@@ -1,10 +1,11 @@
-//! The controller's duty: a broker that it has not heard for the session timeout is fenced, by a
-//! command that the group commits. Who was heard when is known to the controller alone and dies
-//! with its term; the next one gives every broker a whole session. So does one whose own thread was
-//! held: it heard nobody meanwhile.
+//! The controller's liveness checks. A broker that sends no heartbeat for the session timeout is
+//! fenced by a command in the metadata log. Heartbeat times are kept only in the controller's
+//! memory and are lost when its term ends, so a new controller gives every broker a full session.
+//! So does a controller whose own thread was stalled, because it could not receive heartbeats
+//! during the stall.
 //!
-//! Left out: asking whether it still leads. One that does not cannot commit, and whatever it
-//! believes of sessions does no harm.
+//! The controller does not confirm its leadership first. A deposed controller cannot commit, so its
+//! stale session state is harmless.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,22 +18,23 @@ use super::groups::Age;
 use super::image::Image;
 use crate::event::BrokerEvent;
 
-/// So many looks come within a session.
+/// The number of liveness checks per session timeout.
 const LOOKS: u32 = 8;
 
-/// Who was heard when.
+/// The controller's record of when each broker last sent a heartbeat.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    /// Whether this broker led the group when it last looked.
+    /// Whether this broker was the controller at the last check.
     leads: bool,
-    /// Whether it has handed out ids for producers since it leads.
+    /// Whether this broker has allocated producer ids since it became the controller.
     pub(super) handed_out: bool,
     heard: BTreeMap<i32, Mono>,
     looked: Mono,
 }
 
 impl Sessions {
-    /// This broker leads the group, or does not.
+    /// Records whether this broker is the controller. Resets the state when it becomes the
+    /// controller.
     pub(super) fn lead(&mut self, leads: bool) {
         if leads && !self.leads {
             self.heard.clear();
@@ -41,13 +43,13 @@ impl Sessions {
         self.leads = leads;
     }
 
-    /// The broker was heard.
+    /// Records a heartbeat from `broker`.
     pub(super) fn hear(&mut self, broker: i32, now: Mono) {
         self.heard.insert(broker, now);
     }
 
-    /// Who is counted on and was not heard for `session`, with its epoch. Looks are to come every
-    /// `every`.
+    /// Returns the id and epoch of each unfenced broker that sent no heartbeat for `session`.
+    /// `interval` is the expected time between calls.
     fn silent(
         &mut self,
         now: Mono,
@@ -71,7 +73,7 @@ impl Sessions {
     }
 }
 
-/// Looks after the sessions for as long as the boot lasts.
+/// Fences brokers with expired sessions and ages empty groups, until the broker exits.
 pub(super) async fn watch(control: Control) {
     let session = control.own.session_timeout;
     let every = (session / LOOKS).max(Duration::from_millis(1));
@@ -97,14 +99,15 @@ pub(super) async fn watch(control: Control) {
 }
 
 impl Control {
-    /// Has a broker fenced. What becomes of the proposal nobody may learn, so it is told before.
+    /// Fences a broker. The event is emitted first, because the proposal's outcome may never be
+    /// known.
     pub(super) async fn fence(&self, broker: i32, epoch: i64) -> Answer {
         let election = self.election();
         self.host.emit(BrokerEvent::Fenced { broker });
         self.propose(&Command::Fence { broker, epoch, election }).await
     }
 
-    /// Has it counted on again.
+    /// Unfences a broker.
     pub(super) async fn unfence(&self, broker: i32, epoch: i64) -> Answer {
         let election = self.election();
         let answer = self.propose(&Command::Unfence { broker, epoch, election }).await;
@@ -128,7 +131,8 @@ mod tests {
         Mono(seconds * 1_000_000_000)
     }
 
-    /// Who is silent at each second up to `until`, if n1 alone is heard.
+    /// Runs one check per second from `from` to `end_second`, with only n1 sending heartbeats.
+    /// Returns the second and broker id of each expiry.
     fn looks(sessions: &mut Sessions, image: &Image, from: u64, until: u64) -> Vec<(u64, i32)> {
         let mut silent = Vec::new();
         for second in from..=until {
@@ -140,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_silent_for_a_session_is_found_and_a_new_controller_gives_another() {
+    fn silent_broker_expires_and_new_controller_resets_sessions() {
         let mut sessions = Sessions::default();
         let mut image = cluster();
         sessions.lead(true);
@@ -148,7 +152,7 @@ mod tests {
         assert_eq!(looks(&mut sessions, &image, 109, 109), [(109, 2), (109, 3)]);
         let fence = Command::Fence { broker: 2, epoch: 2, election: Election::Clean };
         image.apply(9, &fence);
-        assert_eq!(looks(&mut sessions, &image, 110, 110), [(110, 3)], "it is fenced already");
+        assert_eq!(looks(&mut sessions, &image, 110, 110), [(110, 3)], "n2 is already fenced");
         sessions.lead(false);
         sessions.lead(true);
         assert_eq!(looks(&mut sessions, &image, 111, 119), []);
@@ -156,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_that_was_held_counts_from_then() {
+    fn stalled_controller_resets_sessions() {
         let mut sessions = Sessions::default();
         let image = cluster();
         sessions.lead(true);

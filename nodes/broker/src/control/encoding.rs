@@ -1,21 +1,20 @@
-//! The image as a snapshot of the metadata's group holds it: fields as `coding` has them, names in the
-//! order of the map, one part. What is read back is compared with every rule that an image keeps,
-//! so that a damaged snapshot is refused and never half believed.
+//! The snapshot encoding of the metadata image. A snapshot is a single chunk, with fields encoded
+//! as in `coding` and topics sorted by name. Decoding checks every invariant of the image, so a
+//! corrupt snapshot is rejected as a whole.
 //!
 //! ```text
-//! image      format u8, applied u64, next id of a producer u64, [first epoch u32, needs u8,]
-//!            count u32 of: id u32, epoch u64, fenced u8, incarnation u128, since u64
+//! image      format u8, applied u64, next producer id u64, [first epoch u32, min ISR u8,]
+//!            count u32 of: id u32, epoch u64, fenced u8, incarnation u128, changed at u64
 //!            count u32 of: id u64, name u8 length and bytes, [first epoch u32, settings,]
 //!                          count u32 of partitions
 //! settings   count u8 of: key u8, value u64
 //! partition  leader, leader epoch, partition epoch u32, unclean u8, watermark u64,
-//!            count u8 of replicas u32, count u8 of those in sync u32, [count u8 of eligible ones u32]
+//!            count u8 of replicas u32, count u8 of ISR u32, [count u8 of eligible replicas u32]
 //! ```
-//! Format 1 has nothing of what stands in brackets. Format 2 is written once there is something to say there,
-//! or once there are consumer groups, which follow behind all that (`groups::ledger`).
+//! Format 1 omits the fields in brackets. Format 2 is written once one of those fields is needed,
+//! or once there are consumer groups, which are appended at the end (see `groups::store`).
 //!
-//! Left out: what changed since an older snapshot. All metadata of a small cluster are a few
-//! kilobytes.
+//! Not supported: incremental snapshots. The metadata of a small cluster is only a few kilobytes.
 
 use std::sync::Arc;
 
@@ -28,11 +27,11 @@ use super::topics::{MAX_PARTITIONS, MAX_PER_TOPIC, is_name};
 use crate::coding::Coded;
 use crate::groups::ledger::Ledger;
 
-/// The format of the first version, and the one that can say all there is.
+/// Format 1 is the first version's format. Format 2 can represent every image.
 const PLAIN: u8 = 1;
 const WHOLE: u8 = 2;
 
-/// The format that such an image needs.
+/// Returns the oldest format that can represent the image.
 fn format_of(image: &Image, has_groups: bool) -> u8 {
     let plain = |topic: &Arc<Topic>| {
         let Topic { first_epoch, settings, partitions, .. } = &**topic;
@@ -48,12 +47,12 @@ fn format_of(image: &Image, has_groups: bool) -> u8 {
     }
 }
 
-/// The groups' bytes, if there are any.
+/// Encodes the consumer groups, or returns `None` if there are none.
 pub(crate) fn groups(ledger: &Ledger) -> Option<Vec<u8>> {
     ledger.all().next().map(|_| ledger.encode())
 }
 
-/// The image's bytes, with those of groups.
+/// Encodes the image, followed by the already encoded consumer groups.
 pub(crate) fn encode(image: &Image, groups: Option<Vec<u8>>) -> Bytes {
     let mut out = Vec::with_capacity(size(image) as usize);
     let format = format_of(image, groups.is_some());
@@ -75,7 +74,7 @@ pub(crate) fn encode(image: &Image, groups: Option<Vec<u8>>) -> Bytes {
         (topic.partitions.len() as u32).put(&mut out);
         for state in &topic.partitions {
             let PartitionState { leader, leader_epoch, partition_epoch, unclean, .. } = **state;
-            // -1 where nobody leads.
+            // -1 if the partition has no leader.
             let leader = leader as u32;
             (leader, leader_epoch, partition_epoch, unclean, state.watermark).put(&mut out);
             for hosts in [&state.replicas, &state.isr] {
@@ -94,14 +93,15 @@ pub(crate) fn encode(image: &Image, groups: Option<Vec<u8>>) -> Bytes {
     out.into()
 }
 
-/// About as many bytes as `encode` makes; it reads no partition.
+/// Estimates the size of the output of `encode` without visiting the partitions.
 pub(crate) fn size(image: &Image) -> u64 {
     let brokers = image.brokers.len() as u64;
     let topics = image.topics.len() as u64;
     25 + brokers * 37 + topics * 40 + u64::from(image.partitions()) * 50
 }
 
-/// The image and the groups in these bytes; `None` if they hold none, or one of another format.
+/// Decodes the image and the consumer groups. Returns `None` if the bytes are invalid or in an
+/// unknown format.
 pub(crate) fn decode(bytes: &[u8]) -> Option<(Image, Ledger)> {
     let from = &mut &*bytes;
     let mut image = Image::default();
@@ -176,7 +176,7 @@ fn one_partition(from: &mut &[u8], format: u8) -> Option<PartitionState> {
     })
 }
 
-/// Different hosts, and at least so many.
+/// Decodes a list of at least `min` distinct host ids.
 fn hosts(from: &mut &[u8], least: usize) -> Option<Vec<i32>> {
     let count = usize::from(u8::take(from)?);
     if !(least..=MAX_HOSTS).contains(&count) {

@@ -1,8 +1,8 @@
-//! What the metadata's log holds of consumer groups, for whoever coordinates them: entries go in here, and
-//! come out in the ledger that every broker keeps. The controller also counts how long groups have been
-//! without members; it counts its own time, so what a deposed one had counted since its last entry is lost.
+//! The group coordinator's access to the metadata log. Group entries are proposed here and applied
+//! to the group store on every broker. The controller also tracks how long groups have been empty.
+//! It measures this on its own clock, so a deposed controller loses the time since its last entry.
 //!
-//! Left out: members, who are the coordinator's (`crate::groups`).
+//! Membership is managed by the coordinator, in `crate::groups`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,31 +17,32 @@ use crate::groups::entry::Entry;
 use crate::groups::ledger::Ledger;
 use crate::rules::Plants;
 
-/// The longest between two looks at how old groups are.
+/// The maximum interval between updates of the idle time of empty groups.
 const LONGEST_STEP: Duration = Duration::from_secs(600);
 
-/// The ledger of groups. Clones share it.
+/// A handle to the group store. Clones share the same store.
 #[derive(Clone, Default)]
 pub(crate) struct Book(Arc<Mutex<Ledger>>);
 
 impl Book {
-    /// Looks at it.
+    /// Calls `f` with the store locked for reading.
     pub(crate) fn with<T>(&self, look: impl FnOnce(&Ledger) -> T) -> T {
         look(&self.0.lock())
     }
 
-    /// Changes it, as the log says.
+    /// Calls `change` with the store locked for writing. Used only to apply the log.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut Ledger) -> T) -> T {
         change(&mut self.0.lock())
     }
 }
 
-/// Since when the controller counts the time of groups without members.
+/// The start of the time that the controller has not yet added to the idle time of empty groups.
 #[derive(Debug, Default)]
 pub(super) struct Age(Option<Mono>);
 
 impl Age {
-    /// How much time is to be told to the log, where a step of it has gone by.
+    /// Returns the elapsed time to record in the log, once at least `step` has passed. The timer
+    /// runs only while `has_empty_groups` is true.
     fn grows(&mut self, now: Mono, ages: bool, step: Duration) -> Option<Duration> {
         let since = ages.then(|| *self.0.get_or_insert(now));
         self.0 = since;
@@ -54,18 +55,18 @@ impl Age {
 }
 
 impl Control {
-    /// What the log has made of groups.
+    /// The consumer group state built from the metadata log.
     pub(crate) fn ledger(&self) -> &Book {
         &self.book
     }
 
-    /// The defects that are planted.
+    /// The injected bugs that are enabled.
     pub(crate) fn plants(&self) -> Plants {
         self.plants
     }
 
-    /// Completes once this broker knows all that was acknowledged anywhere before the call, if it is the
-    /// controller.
+    /// Waits until this broker has applied everything that was acknowledged anywhere before the
+    /// call. Fails unless this broker is the controller.
     pub(crate) async fn up_to_date(&self) -> Result<(), Kafka> {
         let read = self.raft().read(GROUP);
         match self.host.clock().within(self.patience(), read).await {
@@ -75,8 +76,8 @@ impl Control {
         }
     }
 
-    /// Has the log hold something about groups. The error may be the ledger's, or that nobody knows what
-    /// became of it.
+    /// Appends a group entry to the metadata log. An error means either that the group store
+    /// rejected the entry or that the outcome is unknown.
     pub(crate) async fn log_group(&self, entry: &Entry) -> Result<(), Kafka> {
         let bytes: Bytes = entry.encode().into();
         let command = Command::Group { kind: bytes[0] };
@@ -90,14 +91,14 @@ impl Control {
         }
     }
 
-    /// Counts the time that has gone by for groups without members.
+    /// Adds the elapsed time to the idle time of empty groups.
     pub(super) async fn age_groups(&self, age: &mut Age) {
         let keeps = self.own.offsets_retention;
         let ages = self.book.with(Ledger::ages);
         let step = (keeps / 100).min(LONGEST_STEP);
         if let Some(by) = age.grows(self.host.now(), ages, step) {
             let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-            // Whoever is controller next goes on with what the log has.
+            // Errors are ignored: the next controller continues from the idle times in the log.
             let _ = self.log_group(&Entry::Age { by_ms: ms(by), most_ms: ms(keeps) }).await;
         }
     }
@@ -108,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_counts_while_there_is_a_group_without_members() {
+    fn idle_timer_runs_only_while_a_group_is_empty() {
         let mut age = Age::default();
         let step = Duration::from_secs(10);
         let at = |s: u64| Mono(s * 1_000_000_000);

@@ -1,8 +1,8 @@
-//! CreatePartitions: a topic gets more partitions, never fewer, which are spread over the brokers as those of
-//! a new topic are. Records that are there stay where they are, so keys may go to another partition from
-//! then on. Any broker serves it, and the controller decides.
+//! CreatePartitions. A topic can only gain partitions, and they are placed like those of a new
+//! topic. Existing records are not moved, so a key may map to a different partition afterwards. Any
+//! broker accepts the request and forwards it to the controller.
 //!
-//! Left out: assignments of replicas by the client.
+//! Not supported: client-specified replica assignments.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -18,7 +18,8 @@ use super::serve::code;
 use super::topics::{MAX_PARTITIONS, MAX_PER_TOPIC};
 
 impl Control {
-    /// CreatePartitions. What may not wait is not forwarded.
+    /// Handles CreatePartitions. A request without a positive timeout is not forwarded to the
+    /// controller.
     pub(crate) async fn create_partitions(
         &self,
         request: CreatePartitionsRequest,
@@ -30,7 +31,8 @@ impl Control {
         let only_asks = request.validate_only;
         let forwarded = Ask::Extend(request.with_timeout_ms(0));
         let Some((Told::Extended(mut told), again)) = self.forward(forwarded, until).await else {
-            let why = "no controller answered in time; there may be more partitions all the same";
+            let why =
+                "no response from the controller in time; the partitions may still be created";
             let timed_out = |topic: CreatePartitionsTopic| {
                 result(topic.name, ResponseError::RequestTimedOut.code(), why.into())
             };
@@ -47,11 +49,11 @@ impl Control {
             let invalid = result.error_code == ResponseError::InvalidPartitions.code();
             let has = || self.metadata.with(|image| count(image, &topic.name) == topic.count);
             if again && invalid && has() {
-                // An attempt whose end nobody heard has made them.
+                // An earlier attempt created the partitions, but its response was lost.
                 (result.error_code, result.error_message) = (0, None);
             }
         }
-        // Who asks this broker next shall find them.
+        // Wait for the new partitions, so that the next request to this broker sees them.
         let made = told.results.iter().zip(&topics).filter(|(result, _)| result.error_code == 0);
         let made: Vec<_> = made.map(|(_, topic)| topic).collect();
         self.see(until, |image| made.iter().all(|t| count(image, &t.name) >= t.count)).await;
@@ -83,21 +85,22 @@ impl Control {
             return Err(refused(ResponseError::NotController));
         }
         if wanted.assignments.as_ref().is_some_and(|all| !all.is_empty()) {
-            let why = "brokers choose by themselves who has which copy; ask for a number only";
+            let why =
+                "manual replica assignment is not supported; specify only the partition count";
             return Err((ResponseError::InvalidReplicaAssignment.code(), why.into()));
         }
         let name = &**wanted.name;
         let known = self.metadata.with(|image| image.topics.get(name).cloned());
         let known = known.ok_or_else(|| {
             let code = ResponseError::UnknownTopicOrPartition.code();
-            (code, format!("there is no topic `{name}`"))
+            (code, format!("topic `{name}` does not exist"))
         })?;
         let hosts = self.members.all.len() as u8;
         let partitions = u32::try_from(wanted.count).unwrap_or(0);
         let explain = |code: i16| match ResponseError::try_from_code(code) {
             Some(ResponseError::InvalidPartitions) => format!(
-                "`{name}` has {} partitions and can only get more, up to {MAX_PER_TOPIC}; all topics \
-                 together have {MAX_PARTITIONS} at most",
+                "the partition count of `{name}` is {} and can only be increased, up to \
+                 {MAX_PER_TOPIC} per topic and {MAX_PARTITIONS} across all topics",
                 known.partitions.len()
             ),
             Some(error) => error.to_string(),

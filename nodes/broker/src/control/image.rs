@@ -1,19 +1,24 @@
-//! What the metadata say: which brokers there are and whether they live, which topics, who leads each
-//! partition in which epoch and who is in sync; how far ids for producers are handed out. [`Image::apply`]
-//! is the only way to change it, a pure function of image and command: all decisions of a controller are in
-//! here, and a controller that is deposed can at worst propose what the image refuses.
+//! The cluster metadata: the brokers and their liveness, the topics, each partition's leader,
+//! leader epoch and ISR, and the next producer id. [`Image::apply`] is the only way to change it,
+//! and is a pure function of the image and the command. All controller decisions are made here, so
+//! a deposed controller can at worst propose a command that the image rejects.
 //!
-//! The rules are Kafka's with KRaft. An epoch of a leader rises with each election, one of a partition with
-//! each change; a wish that names old ones is refused. A broker that is fenced leaves the in-sync replicas,
-//! but for the last, who alone has what was acknowledged; if no other may lead, nobody does. A broker that
-//! boots lost what it had in memory, so what it led gets a new epoch, under it or another. One that boots
-//! without any log, as after its disk was replaced, leaves the in-sync replicas as if it were fenced: the
-//! last stays, and what it alone had is gone. An operator empties one disk at a time, and none that is the
-//! last in sync.
+//! The rules are those of Kafka with KRaft:
 //!
-//! A topic that is deleted may be created again under its name. The new one begins in an epoch that no
-//! leader of the old one had, so whoever still knows the old one is refused. Left out: racks, moving
-//! replicas, leading preferably where a topic was first led.
+//! - The leader epoch increases with each election, and the partition epoch with each change. A
+//!   request with stale epochs is rejected.
+//! - A fenced broker is removed from the ISR, unless it is the last member and so the only one with
+//!   all acknowledged records. If no other replica may be elected, the partition has no leader.
+//! - A restarted broker has lost its in-memory state, so the partitions that it led get a new
+//!   leader epoch, whether or not the leader changes.
+//! - A broker that boots without any log, for example after a disk replacement, is removed from the
+//!   ISR as if it were fenced. The last ISR member stays, and records that only it had are lost.
+//!   Operators must wipe one disk at a time, and never that of the last ISR member.
+//!
+//! A deleted topic can be recreated under the same name. The new topic starts at a leader epoch
+//! that the old one never used, so requests meant for the old topic are rejected.
+//!
+//! Not supported: racks, replica reassignment, preferred leader election.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,81 +29,85 @@ use super::command::{Answer, Command, Election, MAX_PLAIN};
 use super::settings::Settings;
 use crate::place::Place;
 
-/// A broker as the metadata know it.
+/// A broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Broker {
-    /// Larger at each registration.
+    /// The broker epoch, which increases with each registration.
     pub(crate) epoch: i64,
-    /// Whether it is held for gone: it leads nothing and is in sync only where it is the last.
+    /// Whether the broker is fenced. A fenced broker leads no partition, and stays in an ISR only
+    /// as its last member.
     pub(crate) fenced: bool,
-    /// What its boot drew for itself.
+    /// The random id of the registered boot.
     pub(crate) incarnation: u128,
-    /// The index of the entry that last changed this; who counts as there must have read it.
+    /// The index of the log entry that last changed this registration. The broker must have applied
+    /// that entry before it can be unfenced.
     pub(crate) since: u64,
 }
 
-/// A partition as the metadata know it.
+/// A partition's replicas, leader and epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PartitionState {
-    /// Brokers that keep a copy, in the order in which they are to lead.
+    /// The brokers that hold a replica, in order of leader preference.
     pub(crate) replicas: Vec<i32>,
-    /// Those of them that have all that is visible; never empty.
+    /// The in-sync replicas, which have every record below the high watermark. Never empty.
     pub(crate) isr: Vec<i32>,
-    /// Others that have all that is visible (`standing`).
+    /// Replicas outside the ISR that still have every record below the high watermark (see
+    /// `eligible_replicas`).
     pub(crate) eligible: Vec<i32>,
     /// The leader, or -1.
     pub(crate) leader: i32,
-    /// Rises with each change of the leader, and when a leader has booted.
+    /// Increases with each leader change, and when the leader restarts.
     pub(crate) leader_epoch: i32,
-    /// Rises with each change but those of the watermark.
+    /// Increases with every change except watermark updates.
     pub(crate) partition_epoch: i32,
-    /// Whether the leader was not in sync when it was elected.
+    /// Whether the leader was out of sync when it was elected.
     pub(crate) unclean: bool,
-    /// The high watermark as far as the metadata were told.
+    /// The last high watermark reported to the metadata.
     pub(crate) watermark: i64,
 }
 
-/// A topic as the metadata know it.
+/// A topic's settings and partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Topic {
-    /// The index of the entry that created it.
+    /// The index of the log entry that created the topic.
     pub(crate) id: u64,
-    /// The epoch in which its partitions began; 0 if no topic had been deleted before it was created.
+    /// The initial leader epoch of the topic's partitions. 0 if no topic had been deleted before
+    /// this one was created.
     pub(crate) first_epoch: i32,
-    /// What it has of its own.
+    /// The topic's setting overrides.
     pub(crate) settings: Settings,
-    /// By number.
+    /// The partitions, by partition index.
     pub(crate) partitions: Vec<Arc<PartitionState>>,
 }
 
-/// All metadata. Clones share the topics.
+/// The complete cluster metadata. Clones share the topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Image {
-    /// By id.
+    /// The registered brokers, by id.
     pub(crate) brokers: BTreeMap<i32, Broker>,
-    /// By name.
+    /// The topics, by name.
     pub(crate) topics: BTreeMap<Arc<str>, Arc<Topic>>,
-    /// The first id for producers that is nobody's.
+    /// The first unallocated producer id.
     pub(crate) next_producer: i64,
-    /// The index of the last entry.
+    /// The index of the last applied log entry.
     pub(crate) applied: u64,
-    /// The epoch in which partitions begin. Each deletion of a topic raises it, and beyond all that had led
-    /// there.
+    /// The initial leader epoch of new partitions. Each topic deletion raises it above every leader
+    /// epoch that the deleted topic used.
     pub(crate) first_epoch: i32,
-    /// In-sync replicas below which nothing becomes visible, where brokers are not trusted after an unclean
-    /// stop; else 0.
+    /// The minimum ISR size for the high watermark to advance, if brokers are distrusted after an
+    /// unclean shutdown. Otherwise 0.
     pub(crate) needs: u8,
     names: BTreeMap<u64, Arc<str>>,
-    /// Partitions of all topics.
+    /// The total number of partitions across all topics.
     partitions: u32,
     hash: u64,
 }
 
-/// What an entry did to the image.
+/// The effect of a log entry on the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     Nothing,
-    /// Watermarks alone, for which nobody waits.
+    /// Only watermarks changed, so waiters are not woken.
     Watermark,
     Structure,
 }
@@ -131,12 +140,12 @@ impl PartitionState {
             .chain(self.replicas.iter().map(|b| *b as u64))
             .chain([u64::MAX])
             .chain(self.isr.iter().map(|b| *b as u64))
-            // Nobody is -1.
+            // The separator (-1) is not a valid broker id.
             .chain(self.eligible.iter().flat_map(|b| [u64::MAX, *b as u64]));
         mix(numbers)
     }
 
-    /// Elects, if that is allowed, a replica that lives and is not `but`.
+    /// Picks a live replica other than `excluded` as leader, if the election policy allows one.
     fn elect(&self, lives: impl Fn(i32) -> bool, election: Election, but: i32) -> Option<i32> {
         let living = || self.replicas.iter().copied().filter(|r| *r != but && lives(*r));
         let clean = living().find(|r| self.isr.contains(r));
@@ -148,7 +157,7 @@ impl PartitionState {
         }
     }
 
-    /// `leader` leads in a new epoch.
+    /// Makes `leader` the leader in a new leader epoch.
     fn lead(&mut self, leader: i32) {
         self.leader = leader;
         self.leader_epoch += 1;
@@ -164,7 +173,8 @@ impl PartitionState {
 }
 
 impl Topic {
-    /// Tells it from those that had its name before: its id; 0 if there cannot have been any.
+    /// Returns a value that distinguishes this topic from earlier topics with the same name: its
+    /// id, or 0 if there cannot have been any.
     pub(crate) fn mark(&self) -> u64 {
         if self.first_epoch > 0 { self.id } else { 0 }
     }
@@ -182,29 +192,29 @@ impl Topic {
 }
 
 impl Image {
-    /// A number that equal images share.
+    /// A hash that is equal for equal images.
     pub(crate) fn hash(&self) -> u64 {
         let begin = u64::from(self.first_epoch.unsigned_abs()) << 40;
         let needs = u64::from(self.needs) << 56;
         self.hash.wrapping_add(self.next_producer as u64).wrapping_add(begin).wrapping_add(needs)
     }
 
-    /// The partition of that topic.
+    /// Looks up a partition by topic name and partition index.
     pub(crate) fn partition(&self, topic: &str, partition: u32) -> Option<&PartitionState> {
         self.topics.get(topic)?.partitions.get(partition as usize).map(|state| &**state)
     }
 
-    /// The name of the topic of that id.
+    /// Looks up a topic's name by its id.
     pub(crate) fn name(&self, topic: u64) -> Option<&Arc<str>> {
         self.names.get(&topic)
     }
 
-    /// Whether the broker is there.
+    /// Whether the broker is registered and not fenced.
     pub(crate) fn lives(&self, broker: i32) -> bool {
         self.brokers.get(&broker).is_some_and(|broker| !broker.fenced)
     }
 
-    /// Partitions of all topics.
+    /// The total number of partitions across all topics.
     pub(crate) fn partitions(&self) -> u32 {
         self.partitions
     }
@@ -224,7 +234,7 @@ impl Image {
         self.topics.insert(name, topic);
     }
 
-    /// Takes out the topic of that id.
+    /// Removes and returns the topic with the given id.
     pub(super) fn take_topic(&mut self, topic: u64) -> Result<(Arc<str>, Arc<Topic>), Answer> {
         let known = self.names.remove(&topic).and_then(|name| self.topics.remove_entry(&name));
         let unknown = || refused(ResponseError::UnknownTopicOrPartition);
@@ -234,7 +244,7 @@ impl Image {
         Ok((name, topic))
     }
 
-    /// Changes a partition that there is.
+    /// Applies `change` to a partition, if it exists.
     fn alter(&mut self, name: &str, partition: usize, change: impl FnOnce(&mut PartitionState)) {
         let Some(topic) = self.topics.get_mut(name).map(Arc::make_mut) else { return };
         let id = topic.id;
@@ -244,7 +254,8 @@ impl Image {
         self.hash = self.hash.wrapping_add(state.hash(id, partition));
     }
 
-    /// In this picture the high watermark is at least that; the hash stays that of the log.
+    /// Raises a partition's high watermark to at least `end` in this copy of the image. The hash is
+    /// not updated, so it still reflects the log.
     pub(super) fn see(&mut self, place: &Place, end: i64) {
         let topic = self.topics.get_mut(&place.topic).map(Arc::make_mut);
         let state = topic.and_then(|topic| topic.partitions.get_mut(place.partition as usize));
@@ -253,7 +264,7 @@ impl Image {
         }
     }
 
-    /// Looks at every partition and makes the changes that `decide` wants.
+    /// Calls `decide` for every partition and stores each new state that it returns.
     fn sweep(
         &mut self,
         decide: impl Fn((&Image, usize), &PartitionState) -> Option<PartitionState>,
@@ -271,8 +282,8 @@ impl Image {
         }
     }
 
-    /// Carries out the command of the entry at `index`; the same image, index and command lead to
-    /// the same image and answer.
+    /// Applies the command of the log entry at `index`. The same image, index and command always
+    /// produce the same image and result.
     pub(crate) fn apply(&mut self, index: u64, command: &Command) -> (Answer, Change) {
         self.applied = index;
         let answer = match command {
@@ -310,7 +321,7 @@ impl Image {
                 Ok(Answer::Done { changed: true })
             }
             Command::Alter { .. } => self.alter_isr(command),
-            // Those are the ledger's.
+            // Group entries are applied to the group store instead.
             Command::Group { .. } => Err(refused(ResponseError::InvalidRequest)),
             Command::Watermarks { ends } => return self.note(ends),
             Command::Ids { broker, epoch, count, afresh } => {
@@ -329,8 +340,9 @@ impl Image {
         (answer, change)
     }
 
-    /// A boot makes itself known. If it found no log, it leaves the in-sync replicas wherever another is
-    /// among them; and a leader's wish that it be in sync speaks of what it had, so it is void (KIP-903).
+    /// Registers one boot of a broker. If it found no log, it is removed from every ISR that has
+    /// another member. A pending request to add it to an ISR is based on the lost log, so it is
+    /// invalidated (KIP-903).
     fn register(
         &mut self,
         index: u64,
@@ -356,7 +368,8 @@ impl Image {
             if state.leader < 0 || led {
                 let other = if led { id } else { -1 };
                 let next = new.elect(|replica| image.lives(replica), election, other);
-                // Where another has all that is visible and is away, nobody leads.
+                // If only an offline replica has all committed records, the partition stays
+                // leaderless.
                 let next = next.or((led && new.has_all(id)).then_some(id));
                 if let Some(next) = next.or(led.then_some(-1)) {
                     new.lead(next);
@@ -367,14 +380,14 @@ impl Image {
         Answer::Registered { epoch }
     }
 
-    /// The broker of that epoch, if it is the one that the metadata know.
+    /// Returns the broker's registration, or an error if `epoch` is not its current broker epoch.
     fn known(&self, id: i32, epoch: i64) -> Result<&Broker, Answer> {
         let known = self.brokers.get(&id).filter(|broker| broker.epoch == epoch);
         known.ok_or_else(|| refused(ResponseError::StaleBrokerEpoch))
     }
 
-    /// The broker of that epoch is held for gone, or for there again. An error is the answer where that
-    /// changes nothing.
+    /// Fences or unfences the broker with the given epoch. If nothing changes, returns the
+    /// command's result as the error.
     fn hold(&mut self, index: u64, (id, epoch): (i32, i64), fenced: bool) -> Result<(), Answer> {
         let known = self.known(id, epoch)?;
         if known.fenced == fenced {
@@ -461,14 +474,14 @@ impl Image {
         }
         let mut now = state.isr.clone();
         now.sort_unstable_by_key(|b| state.replicas.iter().position(|r| r == b));
-        // A wish that is granted already, as of a leader that did not hear the answer, is none to
-        // refuse.
+        // Accept a request that is already in effect, such as a retry after a lost response.
         if wanted != now {
             if *partition_epoch != state.partition_epoch {
                 return Err(refused(ResponseError::InvalidUpdateVersion));
             }
             if wanted.iter().any(|replica| !self.lives(*replica)) {
-                // The same wish may be under way twice, and is not to be granted once they live again.
+                // A duplicate of this request may be in flight. Bump the epoch so that it is not
+                // accepted once the replicas are alive again.
                 self.alter(&name, *partition as usize, |state| state.partition_epoch += 1);
                 return Err(refused(ResponseError::IneligibleReplica));
             }
@@ -483,7 +496,7 @@ impl Image {
         Ok(Answer::Altered { leader, leader_epoch, partition_epoch, isr: state.isr.clone() })
     }
 
-    /// Remembers watermarks of partitions that there are.
+    /// Raises the high watermarks of the given partitions, skipping unknown ones.
     fn note(&mut self, ends: &[(u64, u32, i64)]) -> (Answer, Change) {
         let mut changed = false;
         for (topic, partition, end) in ends {

@@ -1,5 +1,5 @@
-//! The image under any sequence of commands: what it promises always holds, and the same log leads
-//! to the same image, whether it is applied from the beginning or from a snapshot.
+//! Checks that the image keeps its invariants under any sequence of commands, and that the same log
+//! produces the same image whether it is applied from the start or from a snapshot.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ const HOSTS: i32 = 4;
 
 const NAMES: [&str; 3] = ["a", "b", "c.d-e_F"];
 
-/// Numbers that choose a command.
+/// Random bytes that select a command and its arguments.
 type Step = [u8; 10];
 
-/// A command whose references are likely to fit this image.
+/// Builds a command whose ids and epochs are likely to be valid for `image`.
 fn command(image: &Image, step: &Step) -> Command {
     let [kind, broker, name, partition, election, number, old @ ..] = *step;
     let broker = i32::from(broker) % HOSTS + 1;
@@ -45,7 +45,7 @@ fn command(image: &Image, step: &Step) -> Command {
         }
         13..19 => {
             let state = image.partition(name, partition);
-            // Often the leader asks, and for itself too.
+            // The request often comes from the leader. The new ISR always includes the requester.
             let leader = state.map(|state| state.leader).filter(|id| *id > 0 && number % 2 > 0);
             let broker = leader.unwrap_or(broker);
             let others = old.iter().map(|id| i32::from(*id) % (HOSTS + 1)).filter(|id| *id > 0);
@@ -85,7 +85,7 @@ fn command(image: &Image, step: &Step) -> Command {
     }
 }
 
-/// What holds in every image.
+/// Asserts the invariants that hold in every image.
 fn is_sound(image: &Image) {
     for topic in image.topics.values() {
         for state in &topic.partitions {
@@ -99,7 +99,7 @@ fn is_sound(image: &Image) {
     }
 }
 
-/// What holds between an image and the next one.
+/// Asserts the invariants that hold between consecutive states of a partition.
 fn follows(old: &PartitionState, new: &PartitionState, command: &Command) {
     assert_eq!(old.replicas, new.replicas);
     assert!(new.watermark >= old.watermark);
@@ -125,7 +125,7 @@ fn follows(old: &PartitionState, new: &PartitionState, command: &Command) {
 
 proptest! {
     #[test]
-    fn an_image_keeps_its_promises_and_the_same_log_makes_the_same_image(
+    fn image_keeps_invariants_and_replays_deterministically(
         steps in prop::collection::vec(any::<Step>(), 0..120), cut in 0usize..120,
     ) {
         let mut image = Image::default();
@@ -145,7 +145,7 @@ proptest! {
                 let Some(now) = image.topics.get(name) else {
                     prop_assert_eq!(&command, &Command::Delete { topic: topic.id });
                     let led = topic.partitions.iter().map(|state| state.leader_epoch);
-                    prop_assert!(led.max().unwrap() < image.first_epoch, "who is next is later");
+                    prop_assert!(led.max().unwrap() < image.first_epoch, "new topics start at a higher leader epoch");
                     continue;
                 };
                 prop_assert!(now.id == topic.id && now.partitions.len() >= topic.partitions.len());
@@ -159,7 +159,7 @@ proptest! {
             if matches!(answer, Answer::Refused { code } if code != ineligible) {
                 let mut same = before;
                 same.applied = index;
-                prop_assert_eq!(&image, &same, "what is refused changes nothing");
+                prop_assert_eq!(&image, &same, "a rejected command changes nothing");
             }
             if let (Answer::Ids { first }, Command::Ids { count, .. }) = (&answer, &command) {
                 given.push(*first..*first + i64::from(*count));
@@ -169,7 +169,7 @@ proptest! {
         given.windows(2).for_each(|pair| assert!(pair[0].end <= pair[1].start, "{pair:?}"));
 
         let bytes = encoding::encode(&image, None);
-        let (decoded, _) = encoding::decode(&bytes).expect("an image reads back");
+        let (decoded, _) = encoding::decode(&bytes).expect("an encoded image should decode");
         prop_assert_eq!(&decoded, &image);
         prop_assert_eq!(decoded.hash(), image.hash());
         let mut again = snapshot.map_or_else(Image::default, |s| encoding::decode(&s).unwrap().0);
@@ -182,7 +182,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_snapshot_is_refused_or_reads_as_what_it_says(
+    fn corrupt_snapshot_is_rejected_or_round_trips(
         steps in prop::collection::vec(any::<Step>(), 0..60),
         at in any::<prop::sample::Index>(), flip in 1u8..=255,
     ) {
@@ -202,7 +202,8 @@ proptest! {
     }
 }
 
-/// Three brokers at 1, 2 and 3, and a topic of one partition at 4.
+/// Returns an image with three brokers, registered at log indexes 1 to 3, and a single-partition
+/// topic created at index 4.
 pub(super) fn cluster() -> Image {
     let mut image = Image::default();
     for broker in 1..=3 {
@@ -218,7 +219,7 @@ pub(super) fn boot(broker: i32, incarnation: u128, election: Election) -> Comman
     Command::Register { broker, incarnation, election, keeps: false, empty: false }
 }
 
-/// The same after its disk was emptied.
+/// Like `boot`, but for a broker whose disk was wiped.
 fn boot_emptied(broker: i32, incarnation: u128) -> Command {
     let election = Election::Clean;
     Command::Register { broker, incarnation, election, keeps: false, empty: true }
@@ -242,12 +243,12 @@ fn alter(by: (i32, i64), leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -
 }
 
 #[test]
-fn a_snapshot_lies_in_bytes_as_it_always_did() {
+fn snapshot_encoding_is_stable() {
     assert_eq!(crc32c::crc32c(&encoding::encode(&cluster(), None)), 0xee64_2ef6);
 }
 
 #[test]
-fn a_topic_that_comes_back_is_another() {
+fn recreated_topic_gets_new_id_and_leader_epoch() {
     let mut image = cluster();
     image.apply(5, &fence(1, Election::Clean));
     assert_eq!(state(&image).1, 1);
@@ -258,7 +259,11 @@ fn a_topic_that_comes_back_is_another() {
     assert!(image.topics.is_empty() && image.partitions() == 0);
     let create = Command::Create { hosts: 3, partitions: 1, replication: 3, name: "t".into() };
     assert_eq!(image.apply(8, &create).0, Answer::Created { topic: 8 });
-    assert_eq!(state(&image), (2, 2, vec![2, 3], false), "in an epoch that nobody has led in");
+    assert_eq!(
+        state(&image),
+        (2, 2, vec![2, 3], false),
+        "the new topic starts at an unused leader epoch"
+    );
     assert_eq!((plain.topics["t"].mark(), image.topics["t"].mark()), (0, 8));
     assert_eq!(
         image.apply(9, &alter((2, 2), 1, 1, &[2])).0,
@@ -266,11 +271,15 @@ fn a_topic_that_comes_back_is_another() {
     );
     let plain = encoding::encode(&plain, None);
     let now = encoding::encode(&image, None);
-    assert_eq!((plain[0], now[0]), (1, 2), "what older versions read stays as it was");
+    assert_eq!(
+        (plain[0], now[0]),
+        (1, 2),
+        "an image without deletions keeps the format that older versions read"
+    );
 }
 
 #[test]
-fn a_topic_grows_and_never_shrinks() {
+fn topic_grows_but_never_shrinks() {
     let mut image = cluster();
     let mut extend = |index, partitions| {
         image.apply(index, &Command::Extend { topic: 4, hosts: 3, partitions }).0
@@ -279,21 +288,21 @@ fn a_topic_grows_and_never_shrinks() {
     assert_eq!([extend(5, 0), extend(6, 1), extend(7, 1001)], [(); 3].map(|()| invalid.clone()));
     assert_eq!(extend(8, 4), Answer::Done { changed: true });
     let leaders: Vec<i32> = image.topics["t"].partitions.iter().map(|s| s.leader).collect();
-    assert_eq!(leaders, [1, 2, 3, 1], "they go on round the brokers");
+    assert_eq!(leaders, [1, 2, 3, 1], "round-robin placement continues");
     assert!(image.topics["t"].partitions.iter().all(|state| state.replicas.len() == 3));
     assert_eq!(encoding::encode(&image, None)[0], 1);
 }
 
 #[test]
-fn a_broker_that_is_gone_is_replaced_by_one_in_sync_and_the_last_by_nobody() {
+fn fenced_leader_is_replaced_from_isr_until_none_is_left() {
     let mut image = cluster();
     assert_eq!(state(&image), (1, 0, vec![1, 2, 3], false));
     image.apply(5, &fence(1, Election::Clean));
     assert_eq!(state(&image), (2, 1, vec![2, 3], false));
     image.apply(6, &fence(3, Election::Clean));
-    assert_eq!(state(&image), (2, 1, vec![2], false), "a follower's end is no election");
+    assert_eq!(state(&image), (2, 1, vec![2], false), "fencing a follower causes no election");
     image.apply(7, &fence(2, Election::Clean));
-    assert_eq!(state(&image), (-1, 2, vec![2], false), "who has everything stays in sync");
+    assert_eq!(state(&image), (-1, 2, vec![2], false), "the last ISR member stays in the ISR");
     let unfence =
         |broker: i32, election| Command::Unfence { broker, epoch: i64::from(broker), election };
     let mut unclean = image.clone();
@@ -302,57 +311,69 @@ fn a_broker_that_is_gone_is_replaced_by_one_in_sync_and_the_last_by_nobody() {
     image.apply(9, &unfence(2, Election::Clean));
     assert_eq!(state(&image), (2, 3, vec![2], false));
     unclean.apply(8, &unfence(1, Election::Unclean));
-    assert_eq!(state(&unclean), (1, 3, vec![1], true), "n2 alone had everything");
+    assert_eq!(
+        state(&unclean),
+        (1, 3, vec![1], true),
+        "only n2 had all records, so the election is unclean"
+    );
 }
 
 #[test]
-fn a_leader_that_boots_gets_a_new_epoch_or_a_successor() {
+fn restarted_leader_gets_new_epoch_or_is_replaced() {
     let mut image = cluster();
     let (answer, _) = image.apply(5, &boot(1, 9, Election::Clean));
     assert_eq!(answer, Answer::Registered { epoch: 5 });
     assert_eq!(state(&image), (2, 1, vec![1, 2, 3], false));
     let mut same = image.clone();
     same.applied = 6;
-    assert_eq!(image.apply(6, &boot(1, 9, Election::Clean)).0, answer, "it was said twice");
+    assert_eq!(
+        image.apply(6, &boot(1, 9, Election::Clean)).0,
+        answer,
+        "a duplicate registration gets the same epoch"
+    );
     assert_eq!(image, same);
     image.apply(7, &fence(3, Election::Clean));
     image.apply(8, &Command::Fence { broker: 1, epoch: 5, election: Election::Clean });
     image.apply(9, &boot(2, 10, Election::Clean));
-    assert_eq!(state(&image), (2, 2, vec![2], false), "there is no other");
+    assert_eq!(state(&image), (2, 2, vec![2], false), "no other replica can lead");
     let incarnation = 11;
     let election = Election::Clean;
     let keeps = Command::Register { broker: 2, incarnation, election, keeps: true, empty: false };
     image.apply(10, &keeps);
-    assert_eq!(state(&image), (2, 2, vec![2], false), "planted: the epoch is the old one");
+    assert_eq!(
+        state(&image),
+        (2, 2, vec![2], false),
+        "the injected bug keeps the old leader epoch"
+    );
 }
 
 #[test]
-fn who_comes_back_with_an_empty_disk_is_in_sync_with_nobody() {
+fn broker_with_empty_disk_leaves_isr() {
     let mut image = cluster();
     image.apply(5, &boot_emptied(2, 9));
     assert_eq!(state(&image), (1, 0, vec![1, 3], false));
     image.apply(6, &boot_emptied(1, 10));
-    assert_eq!(state(&image), (3, 1, vec![3], false), "it led");
+    assert_eq!(state(&image), (3, 1, vec![3], false), "the old leader is replaced");
     image.apply(7, &boot_emptied(3, 11));
-    assert_eq!(state(&image), (3, 2, vec![3], false), "there is no other in sync");
+    assert_eq!(state(&image), (3, 2, vec![3], false), "the last ISR member stays");
 }
 
 #[test]
-fn who_has_caught_up_and_then_lost_all_is_not_taken_for_who_it_was() {
+fn pending_isr_expansion_is_rejected_after_disk_loss() {
     let mut image = cluster();
     image.apply(5, &alter((1, 1), 0, 0, &[1, 3]));
     let wish = alter((1, 1), 0, 1, &[1, 2, 3]);
     let mut whole = image.clone();
     whole.apply(6, &boot(2, 9, Election::Clean));
     whole.apply(7, &wish);
-    assert_eq!(state(&whole).2, [1, 2, 3], "it has what it had");
+    assert_eq!(state(&whole).2, [1, 2, 3], "n2 kept its log");
     image.apply(6, &boot_emptied(2, 9));
     assert_eq!(image.apply(7, &wish).0, refused(ResponseError::InvalidUpdateVersion));
     assert_eq!(state(&image).2, [1, 3]);
 }
 
 #[test]
-fn a_planted_election_takes_who_is_not_in_sync() {
+fn injected_election_bug_picks_out_of_sync_replica() {
     let mut image = cluster();
     image.apply(5, &alter((1, 1), 0, 0, &[1, 3]));
     assert_eq!(state(&image).2, [1, 3]);
@@ -360,11 +381,11 @@ fn a_planted_election_takes_who_is_not_in_sync() {
     image.apply(6, &fence(1, Election::Any));
     assert_eq!(state(&image), (2, 1, vec![2], true));
     clean.apply(6, &fence(1, Election::Unclean));
-    assert_eq!(state(&clean), (3, 1, vec![3], false), "one in sync lives");
+    assert_eq!(state(&clean), (3, 1, vec![3], false), "an in-sync replica is alive");
 }
 
 #[test]
-fn a_wish_for_other_replicas_must_know_the_present() {
+fn isr_change_requires_current_epochs() {
     let mut image = cluster();
     let granted = |isr: &[i32], partition_epoch| Answer::Altered {
         leader: 1,
@@ -378,20 +399,28 @@ fn a_wish_for_other_replicas_must_know_the_present() {
         image.apply(index, command).0
     };
     assert_eq!(ask(&alter((1, 1), 0, 0, &[2, 1])), granted(&[1, 2], 1));
-    assert_eq!(ask(&alter((1, 1), 0, 0, &[1, 2])), granted(&[1, 2], 1), "it was said twice");
+    assert_eq!(
+        ask(&alter((1, 1), 0, 0, &[1, 2])),
+        granted(&[1, 2], 1),
+        "a duplicate request is accepted"
+    );
     let version = refused(ResponseError::InvalidUpdateVersion);
     assert_eq!(ask(&alter((1, 1), 0, 0, &[1, 2, 3])), version);
     let fenced = refused(ResponseError::FencedLeaderEpoch);
-    assert_eq!(ask(&alter((2, 2), 0, 1, &[2])), fenced, "it does not lead");
+    assert_eq!(ask(&alter((2, 2), 0, 1, &[2])), fenced, "n2 is not the leader");
     assert_eq!(ask(&alter((1, 1), 1, 1, &[1])), fenced);
     assert_eq!(ask(&alter((1, 9), 0, 1, &[1])), refused(ResponseError::StaleBrokerEpoch));
     let invalid = refused(ResponseError::InvalidRequest);
-    assert_eq!(ask(&alter((1, 1), 0, 1, &[2, 3])), invalid, "a leader is in sync with itself");
-    assert_eq!(ask(&alter((1, 1), 0, 1, &[1, 4])), invalid, "n4 is no replica");
+    assert_eq!(ask(&alter((1, 1), 0, 1, &[2, 3])), invalid, "the ISR must include the leader");
+    assert_eq!(ask(&alter((1, 1), 0, 1, &[1, 4])), invalid, "n4 is not a replica");
     ask(&fence(3, Election::Clean));
     let gone = refused(ResponseError::IneligibleReplica);
     assert_eq!(ask(&alter((1, 1), 0, 1, &[1, 2, 3])), gone);
-    assert_eq!(ask(&alter((1, 1), 0, 1, &[1, 2, 3])), version, "it was said twice, and is void");
+    assert_eq!(
+        ask(&alter((1, 1), 0, 1, &[1, 2, 3])),
+        version,
+        "a duplicate of a rejected request is stale"
+    );
     let mut unknown = alter((1, 1), 0, 1, &[1]);
     if let Command::Alter { partition, .. } = &mut unknown {
         *partition = 1;
@@ -404,7 +433,7 @@ fn a_wish_for_other_replicas_must_know_the_present() {
 }
 
 #[test]
-fn topics_are_bounded_and_go_round_the_hosts_that_live() {
+fn topics_are_validated_and_placed_round_robin() {
     let mut image = cluster();
     let mut create = |index: u64, name: &str, partitions, replication| {
         let name: Arc<str> = name.into();
@@ -426,7 +455,7 @@ fn topics_are_bounded_and_go_round_the_hosts_that_live() {
     }
     let (_, image) = create(9, "u", 4, 2);
     let leaders: Vec<i32> = image.topics["u"].partitions.iter().map(|s| s.leader).collect();
-    assert_eq!(leaders, [2, 3, 1, 2], "it goes on where the last topic ended");
+    assert_eq!(leaders, [2, 3, 1, 2], "placement continues where the previous topic ended");
     assert_eq!(image.partition("u", 0).unwrap().replicas, [2, 3]);
     for number in 0..155u64 {
         create(10 + number, &format!("n{number}"), 64, 1);
@@ -437,17 +466,17 @@ fn topics_are_bounded_and_go_round_the_hosts_that_live() {
     assert_eq!(
         create(202, "y", 64, 1).0,
         refused(ResponseError::InvalidPartitions),
-        "10,000 in all"
+        "the cluster limit is 10,000 partitions"
     );
 }
 
 #[test]
-fn who_does_not_live_gets_a_copy_and_is_not_in_sync() {
+fn offline_broker_gets_a_replica_but_is_not_in_isr() {
     let mut image = Image::default();
     let name: Arc<str> = "t".into();
     let create = Command::Create { hosts: 3, partitions: 3, replication: 3, name };
     let nobody = refused(ResponseError::LeaderNotAvailable);
-    assert_eq!(image.apply(1, &create).0, nobody, "nobody lives");
+    assert_eq!(image.apply(1, &create).0, nobody, "no broker is alive");
     image.apply(2, &boot(2, 1, Election::Clean));
     image.apply(3, &create);
     for state in &image.topics["t"].partitions {
@@ -456,7 +485,7 @@ fn who_does_not_live_gets_a_copy_and_is_not_in_sync() {
 }
 
 #[test]
-fn ids_are_handed_out_again_only_if_that_is_planted() {
+fn producer_ids_are_reused_only_with_injected_bug() {
     let mut image = cluster();
     let mut ids = |index, afresh| {
         image.apply(index, &Command::Ids { broker: 1, epoch: 1, count: 1000, afresh }).0

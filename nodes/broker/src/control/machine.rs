@@ -1,9 +1,8 @@
-//! The image, and the ledger of consumer groups beside it, as the state machine that consensus drives.
-//! Commands are applied to what the broker shares, in the order of the log; whoever waits for a change of it
-//! is woken. What applying costs is the kind of work `metadata_apply`, once for each command, on the thread
-//! that applies.
+//! The Raft state machine, made up of the metadata image and the consumer group store. Commands are
+//! applied to the broker's shared state in log order, and tasks that wait for a change are woken.
+//! Each command is charged once as `metadata_apply` work on the apply thread.
 //!
-//! Left out: deciding. A command carries what its proposer decided, or the image decides (`image`).
+//! No decisions are made here. They are made by the proposer or in `image`.
 
 use std::io;
 
@@ -22,19 +21,19 @@ use crate::groups::ledger::Ledger;
 use crate::rules::Plants;
 use kafka_protocol::ResponseError;
 
-/// The state machine; there is one of them.
+/// The state machine of the metadata Raft group.
 pub(crate) struct Machine {
     metadata: Metadata,
     book: Book,
     plants: Plants,
-    /// The thread that applies.
+    /// The apply thread.
     thread: Thread,
-    /// Bytes of the commands for which the price is not paid yet.
+    /// The sizes, in bytes, of applied commands whose CPU cost has not been charged yet.
     owed: Vec<u64>,
 }
 
 impl Machine {
-    /// A machine that keeps this image, and this ledger of groups.
+    /// Creates a state machine that updates the given metadata and group store.
     pub(super) fn new(
         (metadata, book): (Metadata, Book),
         thread: Thread,
@@ -43,13 +42,13 @@ impl Machine {
         Machine { metadata, book, plants, thread, owed: Vec::new() }
     }
 
-    /// Applies something about groups.
+    /// Applies an encoded consumer group entry.
     fn group(&self, about: &[u8]) -> Answer {
         let Some(mut entry) = Entry::decode(about) else {
             return refused(ResponseError::InvalidRequest);
         };
         if let Entry::Commit { offsets, .. } = &mut entry {
-            // A topic may have been deleted since it was asked for.
+            // A topic may have been deleted since the commit was proposed.
             let there = |image: &Image, topic: &str| image.topics.contains_key(topic);
             self.metadata.with(|image| offsets.0.retain(|offset| there(image, &offset.topic)));
         }
@@ -59,7 +58,7 @@ impl Machine {
         }
     }
 
-    /// A topic is gone, and how far groups had come in it.
+    /// Deletes a topic and all committed offsets for it.
     fn delete(&self, index: u64, topic: u64) -> Answer {
         let name = self.metadata.with(|image| image.name(topic).cloned());
         let answer = self.metadata.apply(index, &Command::Delete { topic });
@@ -77,7 +76,8 @@ impl StateMachine for Machine {
 
     fn apply(&mut self, index: u64, _: u64, context: &Bytes, about: &Bytes) -> Bytes {
         self.owed.push((context.len() + about.len()) as u64);
-        let command = Command::decode(context).expect("consensus asks first whether it is known");
+        let command =
+            Command::decode(context).expect("Raft only applies commands that `knows` accepted");
         let answer = match command {
             Command::Group { .. } => self.group(about),
             Command::Delete { topic } => self.delete(index, topic),
@@ -96,7 +96,8 @@ impl StateMachine for Machine {
 
     fn restore(&mut self, image: Chunks) -> io::Result<()> {
         let bytes = Reader::new(&image).take(image.len()).unwrap_or_default();
-        // Its file was whole, so it is no damage.
+        // The snapshot file was intact, so a decoding failure means an unsupported format, not
+        // corruption.
         let (image, groups) =
             encoding::decode(&bytes).ok_or_else(|| foreign("the metadata in a snapshot"))?;
         self.metadata.replace(image);

@@ -1,12 +1,16 @@
-//! What this broker knows of the metadata: the image that the log made, shared by all who look,
-//! with a version that rises when a broker, a topic, a leader or the replicas in sync change. Who
-//! looks gets a picture that does not change any more; who waits is told that there is a newer one.
+//! This broker's view of the cluster metadata: the shared image built from the log, and a version
+//! that increases when a broker, topic, leader or ISR changes. Readers get an immutable snapshot,
+//! and waiters are woken when there is a newer version.
 //!
-//! A high watermark may be known here and nowhere else: one that is set directly is kept beside the
-//! image, is part of the picture, and is gone with the process. That was the mended fast path of a
-//! broker whose restarts then began with old watermarks. And where the metadata are not replicated
-//! a broker sees what it leads, not what it should follow, as with a broker whose replicator of
-//! metadata had been given no peers. Left out: what a client is told of it (`topics`).
+//! Two features model the behaviour of a real broker:
+//!
+//! - A high watermark can be set locally. It is stored beside the image, appears in snapshots and
+//!   is lost when the process exits. This models that broker's fast path after a bug fix, which
+//!   left it with stale watermarks after a restart.
+//! - Without metadata replication, a broker sees the partitions that it leads but not those that it
+//!   should follow. This models a metadata replicator that was given no peers.
+//!
+//! Metadata responses to clients are built in `topics`.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -20,7 +24,7 @@ use super::command::{Answer, Command};
 use super::image::{Change, Image, Topic};
 use crate::place::Place;
 
-/// The metadata as this broker knows them. Clones share them.
+/// A handle to this broker's view of the metadata. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Metadata {
     shared: Arc<Shared>,
@@ -29,7 +33,7 @@ pub(crate) struct Metadata {
 struct Shared {
     state: Mutex<State>,
     changed: Notify,
-    /// This broker, if it learns of nothing that it should follow.
+    /// This broker's id, if the partitions that it should follow are hidden from it.
     hides_from: Option<i32>,
 }
 
@@ -37,11 +41,11 @@ struct Shared {
 struct State {
     image: Image,
     version: u64,
-    /// Watermarks that no log has.
+    /// High watermarks that were set locally and are not in the log.
     direct: BTreeMap<Place, i64>,
-    /// The picture of the present image, once somebody has asked.
+    /// The cached snapshot of the current image, built on first use.
     picture: Option<Arc<Image>>,
-    /// The same without what this broker does not learn of.
+    /// The cached snapshot with this broker's followed partitions hidden.
     partial: Option<Arc<Image>>,
 }
 
@@ -61,14 +65,15 @@ impl State {
 }
 
 impl Metadata {
-    /// Nothing is known yet. `hides_from` is this broker, if it is not to learn what it should
-    /// follow.
+    /// Creates empty metadata. If `hide_followed_from` is this broker's id, the partitions that it
+    /// should follow are hidden from it.
     pub(crate) fn new(hides_from: Option<i32>) -> Metadata {
         let shared = Shared { state: Mutex::default(), changed: Notify::new(), hides_from };
         Metadata { shared: Arc::new(shared) }
     }
 
-    /// What there is, as far as this broker learns of it.
+    /// Returns a snapshot of the metadata, with followed partitions hidden if metadata replication
+    /// is off.
     pub(crate) fn image(&self) -> Arc<Image> {
         let mut state = self.shared.state.lock();
         let picture = state.picture();
@@ -77,17 +82,18 @@ impl Metadata {
         partial.clone()
     }
 
-    /// All there is, for clients that ask.
+    /// Returns an unfiltered snapshot of the metadata, for responses to clients.
     pub(crate) fn whole(&self) -> Arc<Image> {
         self.shared.state.lock().picture()
     }
 
-    /// The version of what `image` returns.
+    /// The version of the snapshot that `image` returns.
     pub(crate) fn version(&self) -> u64 {
         self.shared.state.lock().version
     }
 
-    /// Completes with the version once it is later than `seen`. Watermarks alone make none.
+    /// Waits until the version exceeds `seen`, and returns it. Watermark updates do not change the
+    /// version.
     pub(crate) async fn changed(&self, seen: u64) -> u64 {
         loop {
             let mut notified = pin!(self.shared.changed.notified());
@@ -100,7 +106,7 @@ impl Metadata {
         }
     }
 
-    /// Completes with what `look` finds in all there is, once it finds something.
+    /// Waits until `f` returns `Some` for the unfiltered image, and returns that value.
     pub(crate) async fn until<T>(&self, look: impl Fn(&Image) -> Option<T>) -> T {
         loop {
             let seen = self.version();
@@ -111,7 +117,7 @@ impl Metadata {
         }
     }
 
-    /// Sets a watermark in this broker's memory and nowhere else.
+    /// Raises a high watermark in this broker's memory only.
     pub(crate) fn set_watermark(&self, place: &Place, end: i64) {
         let mut state = self.shared.state.lock();
         let known = state.direct.entry(place.clone()).or_insert(end);
@@ -119,12 +125,12 @@ impl Metadata {
         state.forget_pictures();
     }
 
-    /// Looks at the image that the log made.
+    /// Calls `f` with the image built from the log, which excludes local watermarks.
     pub(crate) fn with<T>(&self, look: impl FnOnce(&Image) -> T) -> T {
         look(&self.shared.state.lock().image)
     }
 
-    /// Applies the command of the entry at `index`.
+    /// Applies the command of the log entry at `index`.
     pub(super) fn apply(&self, index: u64, command: &Command) -> Answer {
         let mut state = self.shared.state.lock();
         let (answer, change) = state.image.apply(index, command);
@@ -140,11 +146,11 @@ impl Metadata {
         answer
     }
 
-    /// The image is that of a snapshot.
+    /// Replaces the image with one restored from a Raft snapshot.
     pub(super) fn replace(&self, image: Image) {
         let mut state = self.shared.state.lock();
         if state.image.first_epoch != image.first_epoch {
-            // Topics were deleted, and perhaps created again.
+            // Topics were deleted, and may have been recreated.
             state.direct.clear();
         }
         state.image = image;
@@ -155,7 +161,7 @@ impl Metadata {
     }
 }
 
-/// The image as a broker has it that learns of nothing that it should follow: nobody leads there.
+/// Returns a copy of `image` in which every partition that broker `me` should follow has no leader.
 fn without_followed(image: &Image, me: i32) -> Image {
     let mut partial = image.clone();
     for topic in partial.topics.values_mut() {
@@ -193,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_picture_stays_as_it_is_and_watermarks_make_no_version() {
+    fn snapshot_is_immutable_and_watermarks_do_not_bump_version() {
         let metadata = Metadata::new(None);
         a_topic(&metadata);
         let before = metadata.image();
@@ -207,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watermark_set_directly_is_seen_here_and_not_in_the_log() {
+    fn local_watermark_is_visible_but_not_in_the_log() {
         let metadata = Metadata::new(None);
         a_topic(&metadata);
         let hash = metadata.with(Image::hash);
@@ -221,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_without_replication_of_metadata_sees_what_it_leads() {
+    fn without_metadata_replication_broker_sees_only_partitions_it_leads() {
         let metadata = Metadata::new(Some(1));
         a_topic(&metadata);
         let leaders = |image: Arc<Image>| -> Vec<i32> {
@@ -232,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_is_woken() {
+    fn waiters_are_woken_on_change() {
         let metadata = Metadata::new(None);
         let mut waits = pin!(metadata.changed(0));
         assert_eq!(at_once(waits.as_mut()), None);

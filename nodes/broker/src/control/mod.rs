@@ -1,14 +1,22 @@
-//! The control plane: one Raft group of all brokers keeps the metadata, every broker applies its
-//! log to an image, and whoever leads the group is the controller.
+//! The control plane. All brokers form one Raft group that replicates the cluster metadata. Every
+//! broker applies the group's log to its metadata image, and the Raft leader is the controller.
 //!
-//! A broker makes each boot known before it serves anybody, and then says again and again that it
-//! lives. What it wants of the controller it asks of itself if it leads the group, and over Kafka's
-//! own requests if another does, again until it is answered: all of them may be carried out twice.
-//! `command` is what lies in the log, `image` what follows from it, `duty` what a controller does
-//! unasked, `serve` what it is asked for; `wishes` is what leaders of partitions ask, `topics` and
-//! `producers` are what clients see of all that, `deletion`, `growth` and `configs` what who administers
-//! them does; `groups` is what the log holds of consumer groups. Left out: a quorum of controllers apart
-//! from the brokers, and observers that only follow the metadata.
+//! After each boot a broker registers before it serves clients, and then sends periodic heartbeats.
+//! It handles controller requests locally if it is the controller, and otherwise sends them over
+//! Kafka's inter-broker APIs. It retries until it gets a response, so every request must be safe to
+//! execute twice.
+//!
+//! - `command`: the entries of the log.
+//! - `image`: the state that results from applying them.
+//! - `liveness`: the controller's background task.
+//! - `serve`: the controller's request handlers.
+//! - `alter_partition`: requests from partition leaders.
+//! - `topics`, `producers`: client APIs.
+//! - `deletion`, `create_partitions`, `configs`: admin APIs.
+//! - `groups`: the consumer group state in the log.
+//!
+//! Not supported: a controller quorum separate from the brokers, and observers that only follow the
+//! metadata.
 
 mod broker_settings;
 #[cfg(test)]
@@ -64,14 +72,15 @@ use machine::Machine;
 use producers::Ids;
 use topics::uuid;
 
-/// The metadata's Raft group.
+/// The id of the metadata Raft group.
 pub(crate) const GROUP: u32 = 1;
-/// The one folder of logs, in a registration. A broker that found none in it names none.
+/// The id of the only log directory, as sent in a registration. A broker that found no logs on disk
+/// sends no directory.
 const LOGS: u128 = 1;
-/// Pauses between two attempts to find a controller that answers: the first, and the longest.
+/// The initial and maximum backoff between attempts to reach the controller.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(320)];
 
-/// A broker's part in the control plane. Clones share it.
+/// A broker's handle to the control plane. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Control {
     inner: Arc<Inner>,
@@ -84,7 +93,7 @@ impl Deref for Control {
     }
 }
 
-/// What clones share.
+/// The state shared by all clones of a [`Control`].
 pub(crate) struct Inner {
     host: Host,
     thread: Thread,
@@ -93,22 +102,22 @@ pub(crate) struct Inner {
     me: i32,
     raft: Raft,
     metadata: Metadata,
-    /// What the log says of consumer groups.
+    /// The consumer group state replicated through the log.
     book: Book,
     peers: Box<dyn Peers>,
     plants: Plants,
-    /// Drawn for this boot.
+    /// A random id that identifies this boot.
     incarnation: u128,
-    /// The epoch under which this boot is registered; -1 before that.
+    /// The broker epoch of this boot, or -1 before registration.
     epoch: AtomicI64,
-    /// Whether this broker is about to end.
+    /// Whether this broker is shutting down.
     leaves: AtomicBool,
     sessions: Mutex<Sessions>,
     ids: tokio::sync::Mutex<Ids>,
 }
 
-/// Starts consensus on the metadata. Nobody is registered yet: `Control::register`, then
-/// `Control::begin`.
+/// Starts the metadata Raft group. The broker is not registered yet: call `Control::register`, then
+/// `Control::spawn_tasks`.
 pub(crate) async fn start(
     host: &Host,
     config: &Config,
@@ -148,22 +157,22 @@ pub(crate) async fn start(
 }
 
 impl Inner {
-    /// Consensus itself, for who waits for its end or stops it.
+    /// Returns the Raft handle, so that the caller can stop Raft or wait for it to exit.
     pub(crate) fn raft(&self) -> &Raft {
         &self.raft
     }
 
-    /// The metadata.
+    /// This broker's view of the cluster metadata.
     pub(crate) fn metadata(&self) -> &Metadata {
         &self.metadata
     }
 
-    /// The epoch under which this boot is registered; -1 before that.
+    /// The broker epoch of this boot, or -1 before registration.
     pub(crate) fn epoch(&self) -> i64 {
         self.epoch.load(Ordering::SeqCst)
     }
 
-    /// The broker that is controller, as far as this one knows; -1 if it knows none.
+    /// The id of the last known controller, or -1 if none is known.
     pub(crate) fn controller(&self) -> i32 {
         match self.raft.leader(GROUP) {
             0 => -1,
@@ -171,7 +180,7 @@ impl Inner {
         }
     }
 
-    /// Whether this broker is the controller, as far as it knows.
+    /// Whether this broker is the controller according to its local Raft state, which may be stale.
     pub(crate) fn leads(&self) -> bool {
         self.raft.leader(GROUP) == self.members.me
     }
@@ -180,7 +189,7 @@ impl Inner {
         u64::try_from(broker).is_ok_and(|id| id > 0 && self.members.get(id).is_some())
     }
 
-    /// Whom this controller may make a leader.
+    /// The policy that this controller uses to elect partition leaders.
     fn election(&self) -> Election {
         match self.own.unclean_election {
             _ if self.plants.unclean_elected => Election::Any,
@@ -189,7 +198,7 @@ impl Inner {
         }
     }
 
-    /// How long one attempt to have something done may take: several fit into a session.
+    /// The timeout of one request attempt. Several attempts fit into one session timeout.
     fn patience(&self) -> Duration {
         self.own.session_timeout / 3
     }
@@ -198,18 +207,18 @@ impl Inner {
         self.host.clock().sleep(PAUSES[1]).await;
     }
 
-    /// Proposes a command to the group.
+    /// Proposes a command to the metadata Raft group and returns its result.
     async fn propose(&self, command: &Command) -> Answer {
         self.propose_with(command, Bytes::new()).await
     }
 
-    /// The same with what the command is about.
+    /// Like `propose`, but attaches a payload to the command.
     async fn propose_with(&self, command: &Command, about: Bytes) -> Answer {
         let outcome = self.raft.propose(GROUP, &command.encode(), about);
         match self.host.clock().within(self.patience(), outcome).await {
             Some(Ok(applied)) => Answer::decode(&applied.reply)
                 .unwrap_or_else(|| refused(ResponseError::UnknownServerError)),
-            // It surely has not happened, and whoever leads now may be asked.
+            // The command was definitely not applied, so it can be retried on the new leader.
             Some(Err(ProposeError::NotLeader { .. } | ProposeError::Dropped)) => {
                 refused(ResponseError::NotController)
             }
@@ -219,12 +228,13 @@ impl Inner {
 }
 
 impl Control {
-    /// Asks the controller until it answers.
+    /// Sends a request to the controller, retrying until it responds.
     async fn ask(&self, ask: Ask) -> Told {
         self.ask_again(ask).await.0
     }
 
-    /// The same, and whether it was asked before: that may have been carried out.
+    /// Sends a request to the controller, retrying until it responds. Also returns whether it was
+    /// retried, in which case an earlier attempt may have taken effect.
     async fn ask_again(&self, ask: Ask) -> (Told, bool) {
         let mut pause = PAUSES[0];
         let mut again = false;
@@ -238,28 +248,30 @@ impl Control {
         }
     }
 
-    /// Until when a client that allows a request so many ms wants this broker to ask others; `None` if it
-    /// does not want that.
+    /// Returns the deadline for forwarding a client request with the given `timeout_ms`, or `None`
+    /// if the request must not be forwarded.
     fn until(&self, timeout_ms: i32) -> Option<Mono> {
         let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
         let limit = limit.min(self.own.session_timeout);
         (!limit.is_zero()).then(|| self.host.now() + limit)
     }
 
-    /// What the controller answers until then, and whether it was asked before.
+    /// Forwards a request to the controller. Returns the response and whether the request was
+    /// retried, or `None` if `deadline` passes first.
     async fn forward(&self, ask: Ask, until: Mono) -> Option<(Told, bool)> {
         let left = until.since(self.host.now());
         self.host.clock().within(left, self.ask_again(ask)).await
     }
 
-    /// Waits until this broker's metadata say so, or for no longer than that.
+    /// Waits until this broker's metadata satisfies `predicate` or `deadline` passes.
     async fn see(&self, until: Mono, so: impl Fn(&Image) -> bool) {
         let left = until.since(self.host.now());
         let seen = self.metadata.until(|image| so(image).then_some(()));
         let _ = self.host.clock().within(left, seen).await;
     }
 
-    /// What the controller answers; `None` if none is known or it is not the one that is known.
+    /// Sends a request to the controller once. Returns `None` if no controller is known or the
+    /// attempt must be retried, for example because the controller has changed.
     async fn ask_once(&self, ask: Ask) -> Option<Told> {
         let leader = self.raft.leader(GROUP);
         let told = if leader == self.members.me {
@@ -271,9 +283,9 @@ impl Control {
         (!told.is_no_answer()).then_some(told)
     }
 
-    /// Makes this boot known, and waits until the log has said so here: the image then has all that
-    /// was decided before. Waits for as long as there is no controller. `empty`: this boot found no log on
-    /// its disk.
+    /// Registers this boot and waits until the registration is applied locally, so that the image
+    /// contains all earlier decisions. Waits indefinitely if there is no controller. `disk_empty`
+    /// means that this boot found no log on its disk.
     pub(crate) async fn register(&self, empty: bool) {
         let request = BrokerRegistrationRequest::default()
             .with_broker_id(self.me.into())
@@ -292,8 +304,8 @@ impl Control {
         }
     }
 
-    /// Starts what a registered broker does all the time: saying that it lives, and the
-    /// controller's duty.
+    /// Spawns the background tasks of a registered broker: heartbeats and the controller's liveness
+    /// checks.
     pub(crate) fn begin(&self, empty: bool) -> Vec<Task> {
         vec![
             self.thread.spawn("broker_heartbeats", live(self.clone(), empty)),
@@ -301,8 +313,9 @@ impl Control {
         ]
     }
 
-    /// Asks the controller to hold this broker for gone, so that others lead what it led before it
-    /// ends, if there are others. Waits for as long as there is no controller.
+    /// Requests a controlled shutdown: the controller fences this broker, so that leadership of its
+    /// partitions moves before it exits. Sends nothing in a single-broker cluster. Waits
+    /// indefinitely if there is no controller.
     pub(crate) async fn leave(&self) {
         self.leaves.store(true, Ordering::SeqCst);
         if self.members.all.len() == 1 {
@@ -321,21 +334,21 @@ impl Control {
     }
 }
 
-/// Says that this broker lives, for as long as it does.
+/// Sends heartbeats to the controller until the broker shuts down.
 async fn live(control: Control, empty: bool) {
     let stale = ResponseError::StaleBrokerEpoch.code();
     let mut next = Mono(0);
     loop {
         control.host.clock().sleep_until(next).await;
-        // One that was sent before has not read that the broker is held for gone, and changes
-        // nothing.
+        // A heartbeat already in flight cannot unfence the broker, because its metadata offset
+        // predates the fencing.
         if control.leaves.load(Ordering::SeqCst) {
             return;
         }
         next = control.host.now() + control.own.heartbeat_interval;
         let ask = control.ask(Ask::Heartbeat(control.heartbeat()));
         match control.host.clock().within(control.patience(), ask).await {
-            // The controller knows another boot of this broker, or none: it has to know this one.
+            // The controller has another boot of this broker registered, or none. Register again.
             Some(Told::Heartbeat(told)) if told.error_code == stale => {
                 let again = control.register(empty);
                 control.host.clock().within(control.own.session_timeout, again).await;

@@ -1,11 +1,12 @@
-//! What a broker asks of the controller, and the way to it. The requests are Kafka's own between
-//! brokers and controller; they go to whichever broker leads the metadata's group, over the
-//! listener that clients use.
+//! Requests from a broker to the controller, and their transport. These are Kafka's own
+//! broker-to-controller requests. They are sent to the client listener of the metadata Raft leader.
 //!
-//! A high watermark has no request of Kafka's: it travels as a tagged field of a change of in-sync
-//! replicas that changes none. Left out: Kafka's envelope, in which a broker forwards what a client
-//! asked; a request that is forwarded says, by its timeout where it has one, that it is not to be
-//! forwarded again.
+//! Kafka has no request for reporting a high watermark, so it is sent as a tagged field of an
+//! AlterPartition request that does not change the ISR.
+//!
+//! Not supported: Kafka's Envelope request for forwarding client requests. Instead, a forwarded
+//! request is marked so that it is not forwarded again, by a zero timeout if it has a timeout
+//! field.
 
 use std::io;
 use std::pin::Pin;
@@ -21,11 +22,10 @@ use kafka_protocol::messages::{
     DeleteTopicsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-/// The tagged field of a partition in a change of in-sync replicas that holds a high watermark, in
-/// big endian.
+/// The tagged field of an AlterPartition partition that holds a high watermark, big-endian.
 pub(crate) const WATERMARK_TAG: i32 = 1000;
 
-/// What only the controller can do.
+/// A request that only the controller can serve.
 #[derive(Clone, Debug)]
 pub(crate) enum Ask {
     Register(BrokerRegistrationRequest),
@@ -38,7 +38,7 @@ pub(crate) enum Ask {
     Configure(IncrementalAlterConfigsRequest),
 }
 
-/// What it answers.
+/// The controller's response to a [`ControllerRequest`].
 #[derive(Clone, Debug)]
 pub(crate) enum Told {
     Registered(BrokerRegistrationResponse),
@@ -52,8 +52,8 @@ pub(crate) enum Told {
 }
 
 impl Told {
-    /// Whether whoever answered was not the controller, or does not know what became of the
-    /// request: it is to be asked again, and no harm is done if it is carried out twice.
+    /// Whether the request must be retried, because the responder was not the controller or the
+    /// outcome is unknown. Executing a request twice is harmless.
     pub(super) fn is_no_answer(&self) -> bool {
         let again = |code: i16| {
             code == ResponseError::NotController.code()
@@ -75,12 +75,12 @@ impl Told {
     }
 }
 
-/// An answer under way.
+/// A pending response from the controller.
 pub(crate) type Asking = Pin<Box<dyn Future<Output = io::Result<Told>> + Send>>;
 
-/// The way to other brokers.
+/// The transport for controller requests to other brokers.
 pub(crate) trait Peers: Send + Sync {
-    /// Asks the broker there. An error if it does not answer within that time, or with something
-    /// else.
-    fn ask(&self, to: &Addr, ask: Ask, within: Duration) -> Asking;
+    /// Sends a request to the broker at `to`. Fails if it does not respond within `timeout`, or
+    /// responds with the wrong type.
+    fn ask(&self, to: &Addr, request: Ask, timeout: Duration) -> Asking;
 }

@@ -1,10 +1,11 @@
-//! Ids for idempotent producers. A broker takes them from a block that the controller gave to this
-//! boot of it alone, so an id is handed out once, whatever crashes; what is left of a block is
-//! never used.
+//! Ids for idempotent producers. A broker takes them from a block that the controller allocated to
+//! this boot only, so no id is issued twice, even across crashes. The rest of a block is never used
+//! after a restart.
 //!
-//! A producer that asks to have its epoch raised gets a new id instead, as Kafka does for those
-//! that are idempotent and not transactional: nobody remembers anything of the new one. Left out:
-//! transactions. Who names one is told that it may not.
+//! A producer that requests an epoch bump gets a new id instead, as in Kafka for idempotent,
+//! non-transactional producers. No broker has any state for the new id.
+//!
+//! Not supported: transactions. A request with a transactional id gets an authorisation error.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
@@ -15,10 +16,10 @@ use super::Control;
 use super::peers::{Ask, Told};
 use crate::event::BrokerEvent;
 
-/// Ids of a block.
+/// The number of producer ids in a block.
 pub(super) const BLOCK: u32 = 1000;
 
-/// What is left of a block.
+/// The unused part of a block of producer ids.
 #[derive(Debug, Default)]
 pub(super) struct Ids {
     next: i64,
@@ -26,7 +27,8 @@ pub(super) struct Ids {
 }
 
 impl Control {
-    /// An id that no producer has had. Waits for as long as there is no controller.
+    /// Returns a producer id that has never been issued. Waits indefinitely if there is no
+    /// controller.
     pub(crate) async fn producer_id(&self) -> i64 {
         let mut ids = self.ids.lock().await;
         while ids.next >= ids.end {
@@ -38,7 +40,7 @@ impl Control {
                     ids.next = told.producer_id_start.0;
                     ids.end = ids.next + i64::from(told.producer_id_len);
                 }
-                // The controller does not know this boot yet, or no longer.
+                // This boot is not registered with the controller yet, or no longer is.
                 _ => self.pause().await,
             }
         }
@@ -48,7 +50,7 @@ impl Control {
         producer
     }
 
-    /// InitProducerId.
+    /// Handles InitProducerId.
     pub(crate) async fn init_producer_id(
         &self,
         request: InitProducerIdRequest,

@@ -1,12 +1,13 @@
-//! The requests that only the controller can serve: registrations, heartbeats, changes of in-sync
-//! replicas, ids for producers, topics. Each becomes a command that the group commits, and its
-//! answer is the image's. A broker that does not lead the group says so, and is asked for nothing
-//! more.
+//! Handlers for the requests that only the controller can serve: registrations, heartbeats, ISR
+//! changes, producer id allocation and topic changes. Each request becomes a command in the
+//! metadata log, and the response is the result of applying it to the image. A broker that is not
+//! the controller responds with `NOT_CONTROLLER`.
 //!
-//! Left out: what Kafka's controller has beside that, such as features, several log directories and quotas.
+//! Not supported: the rest of Kafka's controller, such as feature versions, multiple log
+//! directories and quotas.
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::alter_partition_request::PartitionData as Wish;
+use kafka_protocol::messages::alter_partition_request::PartitionData as PartitionRequest;
 use kafka_protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest,
@@ -20,7 +21,7 @@ use super::peers::{Ask, Told, WATERMARK_TAG};
 use super::producers::BLOCK;
 use crate::config::UncleanStop;
 
-/// The code of an answer that is not the one hoped for.
+/// Returns the Kafka error code for a rejected command or an unexpected result.
 pub(super) fn code(answer: &Answer) -> i16 {
     match answer {
         Answer::Refused { code } => *code,
@@ -28,13 +29,14 @@ pub(super) fn code(answer: &Answer) -> i16 {
     }
 }
 
-/// The number of a topic in its id, see `topic_id`; 0, which none has, if it is not one of ours.
+/// Converts a topic UUID back to the internal topic id (the inverse of `topic_id`). Returns 0,
+/// which no topic has, if this cluster cannot have issued the UUID.
 fn number(id: u128) -> u64 {
     u64::try_from(id).unwrap_or(0)
 }
 
 impl Control {
-    /// Serves what only the controller can.
+    /// Serves a request that only the controller can handle.
     pub(crate) async fn serve(&self, ask: Ask) -> Told {
         match ask {
             Ask::Register(request) => Told::Registered(self.serve_registration(request).await),
@@ -136,7 +138,8 @@ impl Control {
         out
     }
 
-    /// Has all high watermarks of a request remembered; the code of the first that failed, or 0.
+    /// Appends all high watermarks in `request` to the metadata log. Returns the first error code,
+    /// or 0 on success.
     async fn serve_notes(&self, request: &AlterPartitionRequest) -> i16 {
         let mut ends = Vec::new();
         for topic in &request.topics {
@@ -164,7 +167,7 @@ impl Control {
         &self,
         (broker, epoch): (i32, i64),
         topic: u64,
-        wish: Wish,
+        wish: PartitionRequest,
     ) -> PartitionData {
         let out = PartitionData::default().with_partition_index(wish.partition_index);
         let refused = |error: ResponseError| out.clone().with_error_code(error.code());

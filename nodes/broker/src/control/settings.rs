@@ -1,129 +1,132 @@
-//! Settings of topics: which there are, what values they may have, and those that a topic has of its own.
-//! They have Kafka's names and are numbers in Kafka's units. In the log each lies under a key; one that this
-//! version does not know is kept as it is, so a later version may add some.
+//! Topic settings: their definitions, their valid values, and per-topic overrides. They use Kafka's
+//! names, and their values are numbers in Kafka's units. The log stores each override under a
+//! numeric key. Unknown keys are preserved, so later versions can add settings.
 //!
-//! What Kafka lets people choose and this broker does one way only is taken where the value names that way:
-//! many clients send it with every topic. Left out: compaction, transactions, settings for logs on other
-//! machines.
+//! Some Kafka settings have only one supported value in this broker. Setting them to that value is
+//! accepted, because many clients send them with every topic.
+//!
+//! Not supported: compaction, transactions, remote log storage settings.
 
 use std::collections::BTreeMap;
 
 use crate::coding::Coded;
 use crate::config::Own;
 
-/// No limit, in Kafka's settings.
+/// Kafka's value for "no limit".
 const NONE: i64 = -1;
 
-/// What the broker has as 0 where Kafka has no limit.
+/// Converts this broker's "no limit" (0) to Kafka's (-1).
 fn unless_zero(value: u64) -> i64 {
     if value == 0 { NONE } else { value as i64 }
 }
 
-/// A setting that topics may have of their own.
+/// The definition of a setting that a topic can override.
 pub(crate) struct Known {
-    /// How it is called in the log.
+    /// The setting's key in the metadata log.
     key: u8,
     pub(crate) name: &'static str,
-    /// What Kafka calls the broker's setting that holds where a topic has none.
+    /// Kafka's name for the broker setting that applies if the topic has no override.
     pub(crate) of_broker: &'static str,
-    /// Its bounds.
+    /// The inclusive range of valid values.
     pub(crate) least: i64,
     pub(crate) most: i64,
-    /// What the broker is set to.
+    /// Reads the broker-level value from the broker's configuration.
     pub(crate) usual: fn(&Own) -> i64,
     pub(crate) about: &'static str,
 }
 
 macro_rules! known {
-    ($($about:literal $key:literal $name:literal $of:literal $least:tt..$most:tt $usual:expr;)+) => {
-        /// All of them, by name.
-        pub(crate) static KNOWN: &[Known] = &[$(Known {
+    ($($doc:literal $key:literal $name:literal $broker:literal $min:tt..$max:tt $value:expr;)+) => {
+        /// All settings that a topic can override, sorted by name.
+        pub(crate) static KNOWN: &[SettingSpec] = &[$(SettingSpec {
             key: $key,
             name: $name,
-            of_broker: $of,
-            least: $least,
-            most: $most,
-            usual: $usual,
-            about: $about,
+            broker_name: $broker,
+            min: $min,
+            max: $max,
+            broker_value: $value,
+            doc: $doc,
         }),+];
     };
 }
 
 known! {
-    "The longest batch that is taken, in bytes, compressed as it is."
+    "The largest record batch that is accepted, in bytes, after compression."
         1 "max.message.bytes" "message.max.bytes" 1024..33_554_432
-        |own| own.message_max.0 as i64;
-    "How many replicas have to be in sync for acks=all; fewer if the topic has not so many copies."
+        |config| config.message_max.0 as i64;
+    "The minimum ISR size for acks=all, capped at the topic's replication factor."
         2 "min.insync.replicas" "min.insync.replicas" 1..64
-        |own| own.min_insync_replicas as i64;
-    "How many bytes of a partition are kept at least; -1: all."
+        |config| config.min_insync_replicas as i64;
+    "The minimum number of bytes retained per partition; -1 retains everything."
         3 "retention.bytes" "log.retention.bytes" NONE..(i64::MAX)
-        |own| unless_zero(own.retention_bytes.0);
-    "How long records are kept at least, in ms; -1: for ever."
+        |config| unless_zero(config.retention_bytes.0);
+    "The minimum time that records are retained, in ms; -1 retains them forever."
         4 "retention.ms" "log.retention.ms" NONE..(i64::MAX)
-        |own| unless_zero(own.retention.as_millis() as u64);
-    "The length of a partition's files, in bytes."
+        |config| unless_zero(config.retention.as_millis() as u64);
+    "The size of a partition's segment files, in bytes."
         5 "segment.bytes" "log.segment.bytes" 4096..1_073_741_824
-        |own| own.segment.0 as i64;
+        |config| config.segment.0 as i64;
 }
 
-/// What is so for every topic, and which value of Kafka's setting says that.
+/// A Kafka setting that has the same value for every topic.
 pub(crate) struct Fixed {
     pub(crate) name: &'static str,
     pub(crate) value: fn(&Own) -> &'static str,
-    /// Whether it is a list.
+    /// Whether the value is a list.
     pub(crate) list: bool,
     pub(crate) about: &'static str,
 }
 
-/// All of them, by name.
+/// All fixed settings, sorted by name.
 pub(crate) static FIXED: &[Fixed] = &[
     Fixed {
         name: "cleanup.policy",
         value: |_| "delete",
         list: true,
-        about: "Old records are deleted; none are compacted.",
+        about: "Old records are deleted; compaction is not supported.",
     },
     Fixed {
         name: "compression.type",
         value: |_| "producer",
         list: false,
-        about: "Batches are kept as their producer compressed them.",
+        about: "Batches are stored with the producer's compression.",
     },
     Fixed {
         name: "message.timestamp.type",
         value: |_| "CreateTime",
         list: false,
-        about: "Records have the time that their producer gave them.",
+        about: "Records keep the timestamp set by the producer.",
     },
     Fixed {
         name: "preallocate",
         value: |_| "false",
         list: false,
-        about: "Files grow as they are written.",
+        about: "Segment files are not preallocated; they grow as they are written.",
     },
     Fixed {
         name: "unclean.leader.election.enable",
-        value: |own| if own.unclean_election { "true" } else { "false" },
+        value: |config| if config.unclean_election { "true" } else { "false" },
         list: false,
-        about: "Whether a replica that is not in sync may lead if no other is there.",
+        about: "Whether an out-of-sync replica may become leader if no in-sync replica is available.",
     },
 ];
 
-/// What a topic has of its own.
+/// A topic's setting overrides.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Settings {
     by_key: BTreeMap<u8, i64>,
 }
 
-/// A change of one setting: its key, whether there is to be a value, and that value's bits.
+/// A change to one setting: its key, whether to set (true) or remove (false) the override, and the
+/// value's bits.
 pub(crate) type Change = (u8, bool, u64);
 
-/// The most of them at once.
+/// The maximum number of changes in one command.
 pub(super) const MAX_CHANGES: usize = 64;
 
 impl Settings {
-    /// The value of a setting that holds for the topic on a broker with these settings.
+    /// Returns the topic's override for the setting `name`, or else the broker's value from
+    /// `config`.
     pub(crate) fn in_force(&self, name: &str, own: &Own) -> i64 {
         let known = KNOWN.iter().find(|known| known.name == name);
         known.map_or(NONE, |known| known.of(self).unwrap_or_else(|| (known.usual)(own)))
@@ -133,18 +136,18 @@ impl Settings {
         self.by_key.is_empty()
     }
 
-    /// Their numbers, for a hash.
+    /// Returns the keys and values as hash input.
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
         self.by_key.iter().flat_map(|(key, value)| [u64::from(*key), *value as u64])
     }
 
-    /// Whether these changes would change nothing.
+    /// Whether `changes` are already in effect.
     pub(super) fn has(&self, changes: &[Change]) -> bool {
         let wanted = |(_, has, bits): &Change| has.then_some(*bits as i64);
         changes.iter().all(|change| self.by_key.get(&change.0).copied() == wanted(change))
     }
 
-    /// Carries out changes.
+    /// Applies `changes` to the overrides.
     pub(super) fn change(&mut self, changes: &[Change]) {
         for (key, has, bits) in changes {
             match has {
@@ -155,7 +158,7 @@ impl Settings {
     }
 }
 
-/// How many, and each by its key.
+/// Encoded as a count followed by key-value pairs in key order.
 impl Coded for Settings {
     fn put(&self, out: &mut Vec<u8>) {
         out.push(self.by_key.len() as u8);
@@ -175,36 +178,37 @@ impl Coded for Settings {
     }
 }
 
-/// What somebody wants of one setting.
+/// A requested operation on one setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wish<'a> {
-    /// It is to have that value.
+    /// Sets the value.
     Set(&'a str),
-    /// It is to be as the broker's is.
+    /// Removes the override, so that the broker's value applies.
     Reset,
-    /// That is to join, or to leave, what it lists.
+    /// Adds an item to a list value (`Subtract` removes one).
     Join(&'a str),
     Leave(&'a str),
 }
 
-/// The change that a wish comes to; `None` if it is so in any case, and why not if it cannot be.
+/// Validates an operation and converts it to a change. Returns `None` if a fixed setting already
+/// has the requested value, and an error message if the operation is invalid.
 pub(crate) fn change(name: &str, wish: Wish<'_>, own: &Own) -> Result<Option<Change>, String> {
     if let Some(known) = KNOWN.iter().find(|known| known.name == name) {
         return match wish {
             Wish::Set(text) => known.parse(text).map(|value| Some((known.key, true, value as u64))),
             Wish::Reset => Ok(Some((known.key, false, 0))),
-            Wish::Join(_) | Wish::Leave(_) => Err(format!("{name} is a number and no list")),
+            Wish::Join(_) | Wish::Leave(_) => Err(format!("{name} is a number, not a list")),
         };
     }
     let fixed = FIXED.iter().find(|fixed| fixed.name == name);
-    let fixed = fixed.ok_or_else(|| format!("this broker knows no setting {name} of a topic"))?;
+    let fixed = fixed.ok_or_else(|| format!("unknown topic setting {name}"))?;
     let value = (fixed.value)(own);
     match wish {
         Wish::Reset => Ok(None),
         Wish::Set(text) if text.trim() == value => Ok(None),
         Wish::Join(text) if fixed.list && text.trim() == value => Ok(None),
-        Wish::Join(_) | Wish::Leave(_) if !fixed.list => Err(format!("{name} is no list")),
-        _ => Err(format!("{name} is `{value}` for all topics here")),
+        Wish::Join(_) | Wish::Leave(_) if !fixed.list => Err(format!("{name} is not a list")),
+        _ => Err(format!("{name} is fixed at `{value}` for all topics")),
     }
 }
 
@@ -212,17 +216,17 @@ impl Known {
     fn parse(&self, text: &str) -> Result<i64, String> {
         let Known { name, least, most, .. } = self;
         let value = text.trim().parse::<i64>();
-        let value = value.map_err(|_| format!("{name} is a whole number, and `{text}` is none"))?;
+        let value = value.map_err(|_| format!("{name} must be an integer, got `{text}`"))?;
         match (*least..=*most).contains(&value) {
             true => Ok(value),
             false if *most == i64::MAX => {
-                Err(format!("{name} is {least} or more, and not {value}"))
+                Err(format!("{name} must be at least {least}, got {value}"))
             }
-            false => Err(format!("{name} is from {least} to {most}, and not {value}")),
+            false => Err(format!("{name} must be between {least} and {most}, got {value}")),
         }
     }
 
-    /// The topic's own value.
+    /// Returns the topic's override for this setting, if any.
     pub(crate) fn of(&self, settings: &Settings) -> Option<i64> {
         settings.by_key.get(&self.key).copied()
     }
@@ -237,14 +241,14 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_taken_within_their_bounds() {
+    fn numeric_values_are_range_checked() {
         assert_eq!(set("retention.ms", "-1"), Ok(Some((4, true, u64::MAX))));
         assert_eq!(set("min.insync.replicas", " 2 "), Ok(Some((2, true, 2))));
         let refused = [
-            ("retention.ms", "-2", "is -1 or more, and not -2"),
-            ("segment.bytes", "4095", "is from 4096 to 1073741824, and not 4095"),
-            ("max.message.bytes", "1MB", "is a whole number, and `1MB` is none"),
-            ("retention.hours", "1", "knows no setting retention.hours"),
+            ("retention.ms", "-2", "must be at least -1, got -2"),
+            ("segment.bytes", "4095", "must be between 4096 and 1073741824, got 4095"),
+            ("max.message.bytes", "1MB", "must be an integer, got `1MB`"),
+            ("retention.hours", "1", "unknown topic setting retention.hours"),
         ];
         for (name, value, words) in refused {
             let why = set(name, value).unwrap_err();
@@ -253,26 +257,26 @@ mod tests {
     }
 
     #[test]
-    fn what_is_so_in_any_case_may_be_asked_for() {
+    fn fixed_settings_accept_only_their_fixed_value() {
         for fixed in FIXED {
             assert_eq!(set(fixed.name, (fixed.value)(&Own::default())), Ok(None));
             assert_eq!(change(fixed.name, Wish::Reset, &Own::default()), Ok(None));
         }
         for value in ["compact", "compact,delete"] {
             let why = set("cleanup.policy", value).unwrap_err();
-            assert_eq!(why, "cleanup.policy is `delete` for all topics here");
+            assert_eq!(why, "cleanup.policy is fixed at `delete` for all topics");
         }
         let own = Own::default();
         assert_eq!(change("cleanup.policy", Wish::Join("delete"), &own), Ok(None));
         assert!(change("cleanup.policy", Wish::Leave("delete"), &own).is_err());
         for wish in [Wish::Join("1"), Wish::Leave("1")] {
-            assert!(change("retention.ms", wish, &own).unwrap_err().ends_with("no list"));
-            assert!(change("preallocate", wish, &own).unwrap_err().ends_with("no list"));
+            assert!(change("retention.ms", wish, &own).unwrap_err().ends_with("not a list"));
+            assert!(change("preallocate", wish, &own).unwrap_err().ends_with("not a list"));
         }
     }
 
     #[test]
-    fn a_topic_s_own_value_goes_before_the_broker_s() {
+    fn topic_override_takes_precedence_over_broker_value() {
         let own = Own::default();
         let mut settings = Settings::default();
         let name = "max.message.bytes";
@@ -282,7 +286,11 @@ mod tests {
         assert_eq!(settings.in_force(name, &own), 5000);
         let mut bytes = Vec::new();
         settings.put(&mut bytes);
-        assert_eq!(Settings::take(&mut &bytes[..]), Some(settings.clone()), "unknown ones too");
+        assert_eq!(
+            Settings::take(&mut &bytes[..]),
+            Some(settings.clone()),
+            "unknown keys round-trip too"
+        );
         settings.change(&[(1, false, 0)]);
         assert_eq!(settings.in_force(name, &own), usual);
     }

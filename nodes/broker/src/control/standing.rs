@@ -1,16 +1,17 @@
-//! Which replicas have all that is visible, where a broker is not trusted with what it had before an unclean
-//! stop (KIP-966). Nothing becomes visible while fewer replicas are in sync than acks=all needs. So whoever
-//! leaves them then, or leaves so few behind, still has all of it, and may lead when the last in sync has
-//! lost what it had.
+//! Eligible leader replicas (KIP-966), used when a broker's log is distrusted after an unclean
+//! shutdown. The high watermark does not advance while the ISR is smaller than acks=all requires. A
+//! replica whose removal leaves the ISR below that size therefore still has every committed record,
+//! and may become leader if the last ISR member loses its log.
 //!
-//! A cluster whose settings do not ask for that has no such replicas, and its metadata are as they always
-//! were. Left out: electing among them the one that has most.
+//! A cluster that does not enable this has no eligible replicas, and its metadata is unaffected.
+//! Not supported: electing the eligible replica with the longest log.
 
 use super::image::{Image, PartitionState, Topic};
 use super::settings::KNOWN;
 
 impl Image {
-    /// In-sync replicas of this topic below which nothing becomes visible; 0 where nobody cares.
+    /// Returns the minimum ISR size for the topic's high watermark to advance, or 0 if eligible
+    /// replicas are not tracked.
     pub(super) fn needed(&self, topic: &Topic) -> usize {
         let own = KNOWN.iter().find(|known| known.name == "min.insync.replicas");
         let own = own.and_then(|known| known.of(&topic.settings));
@@ -22,7 +23,7 @@ impl Image {
 }
 
 impl PartitionState {
-    /// These are in sync now.
+    /// Sets the ISR. If it is smaller than `min_isr`, the replicas that left it become eligible.
     pub(super) fn in_sync(&mut self, isr: Vec<i32>, needed: usize) {
         if isr.len() < needed {
             let left = self.isr.iter().filter(|replica| !isr.contains(replica));
@@ -36,7 +37,8 @@ impl PartitionState {
         self.isr = isr;
     }
 
-    /// A replica does not have what it had. The last in sync stays, unless others have all that is visible.
+    /// Removes a replica that may have lost records from the ISR and the eligible replicas. The
+    /// last ISR member stays, unless eligible replicas can replace it.
     pub(super) fn distrust(&mut self, replica: i32) {
         self.eligible.retain(|other| *other != replica);
         if self.isr.len() > 1 {
@@ -46,7 +48,7 @@ impl PartitionState {
         }
     }
 
-    /// Whether a replica has all that is visible.
+    /// Whether `replica` has every record below the high watermark.
     pub(super) fn has_all(&self, replica: i32) -> bool {
         self.isr.contains(&replica) || self.eligible.contains(&replica)
     }
@@ -61,10 +63,10 @@ mod tests {
     }
 
     #[test]
-    fn who_left_the_last_in_sync_takes_its_place() {
+    fn eligible_replica_replaces_distrusted_last_isr_member() {
         let mut state = three();
         state.in_sync(vec![2, 3], 2);
-        assert!(state.eligible.is_empty(), "the two go on without it");
+        assert!(state.eligible.is_empty(), "the ISR is large enough to commit without n1");
         state.in_sync(vec![3], 2);
         assert_eq!(state.eligible, [2]);
         state.distrust(3);
@@ -72,17 +74,17 @@ mod tests {
     }
 
     #[test]
-    fn whoever_lost_it_too_has_nothing_to_offer() {
+    fn distrusted_replica_is_no_longer_eligible() {
         let mut state = three();
         state.in_sync(vec![3], 2);
         state.distrust(2);
         assert_eq!(state.eligible, [1]);
         state.distrust(1);
         state.distrust(3);
-        assert_eq!(state.isr, [3], "nobody has more");
+        assert_eq!(state.isr, [3], "no eligible replica is left");
         let mut state = three();
         state.in_sync(vec![3], 0);
-        assert!(state.eligible.is_empty(), "nobody cares");
+        assert!(state.eligible.is_empty(), "eligible replicas are not tracked");
         state.distrust(3);
         assert_eq!(state.isr, [3]);
     }

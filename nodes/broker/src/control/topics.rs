@@ -1,11 +1,12 @@
-//! Topics as clients see them: the Metadata that tell who leads what, with creation of topics that
-//! are asked for and not there, and CreateTopics. Any broker serves both; what is to be created
-//! goes to the controller. Names and numbers are bounded before anything is created: a name as
-//! Kafka bounds it, up to 1,000 partitions of a topic, up to 10,000 of all topics.
+//! The Metadata (including automatic topic creation), CreateTopics and DescribeCluster requests.
+//! Any broker serves them, and forwards topic creation to the controller. Limits are checked before
+//! anything is created: Kafka's rules for names, 1,000 partitions per topic and 10,000 partitions
+//! in total.
 //!
-//! A client that asks for a topic that is just being created waits for its leader a moment; if
-//! there is none yet it is told so, and asks again. DescribeCluster is here too, which tells of brokers
-//! alone. Left out: assignments of replicas by the client, authorization.
+//! A Metadata request for a topic that is being created waits briefly for its leaders. If there are
+//! none yet, the client gets `LEADER_NOT_AVAILABLE` and retries.
+//!
+//! Not supported: client-specified replica assignments, authorisation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,31 +35,32 @@ use super::serve::code;
 use super::settings::{self, Settings, Wish};
 use crate::wire::{text, topic_name};
 
-/// The most partitions of a topic.
+/// The maximum number of partitions per topic.
 pub(crate) const MAX_PER_TOPIC: u32 = 1000;
-/// The most partitions of all topics.
+/// The maximum number of partitions across all topics.
 pub(crate) const MAX_PARTITIONS: u32 = 10_000;
-/// How long a client waits at most for the leaders of a topic that it made be created.
+/// The maximum time that a Metadata request waits for the leaders of an automatically created
+/// topic.
 const CREATION: Duration = Duration::from_secs(1);
-/// What the cluster is called.
+/// The cluster id reported to clients.
 const CLUSTER: &str = "wavetank";
-/// What no operations are told as, where nobody asks who may do what.
+/// The value of the authorised operations fields when they are not reported.
 const UNKNOWN_OPERATIONS: i32 = i32::MIN;
 
-/// Whether a topic may have this name.
+/// Whether `name` is a valid topic name.
 pub(crate) fn is_name(name: &str) -> bool {
     let letter = |b: u8| b.is_ascii_alphanumeric() || b".-_".contains(&b);
     let dots = name == "." || name == "..";
     (1..=MAX_NAME).contains(&name.len()) && !dots && name.bytes().all(letter)
 }
 
-/// A UUID as Kafka's messages have it.
+/// Converts a number to the UUID type of Kafka's messages.
 pub(super) fn uuid<T: TryFrom<Vec<u8>>>(number: u128) -> T {
     let made = T::try_from(number.to_be_bytes().to_vec());
-    made.unwrap_or_else(|_| unreachable!("sixteen bytes are a UUID"))
+    made.unwrap_or_else(|_| unreachable!("any 16 bytes form a valid UUID"))
 }
 
-/// The id under which Kafka's messages know a topic: the index of the entry that created it.
+/// Returns a topic's UUID in Kafka's messages: the index of the log entry that created it.
 pub(crate) fn topic_id<T: TryFrom<Vec<u8>>>(topic: u64) -> T {
     uuid(u128::from(topic))
 }
@@ -73,7 +75,7 @@ fn brokers(ids: &[i32]) -> Vec<BrokerId> {
 }
 
 impl Control {
-    /// Metadata.
+    /// Handles a Metadata request.
     pub(crate) async fn metadata_of(
         &self,
         request: MetadataRequest,
@@ -81,7 +83,7 @@ impl Control {
     ) -> MetadataResponse {
         let until = self.host.now() + CREATION;
         let wanted = match request.topics {
-            // Before version 1 there was no other way to ask for all.
+            // Before version 1, an empty list was the only way to request all topics.
             Some(topics) if version > 0 || !topics.is_empty() => Some(topics),
             _ => None,
         };
@@ -92,7 +94,8 @@ impl Control {
                 image.topics.iter().map(|(name, topic)| tell(&image, name, topic)).collect()
             }
             Some(wanted) => {
-                // An answer says a topic once, however often it is asked for: it may be many times as long.
+                // List each topic once even if the request repeats it. Otherwise the response could
+                // be many times larger than the request.
                 let mut topics = Vec::new();
                 let mut said = BTreeSet::new();
                 for topic in wanted.into_iter().filter(|t| said.insert(t.name.clone())) {
@@ -112,7 +115,7 @@ impl Control {
             .with_cluster_authorized_operations(UNKNOWN_OPERATIONS)
     }
 
-    /// The brokers that are there, this one among them, and where clients find them.
+    /// Returns the id, host and client port of each live broker. Always includes this broker.
     fn living(&self) -> Vec<(BrokerId, StrBytes, i32)> {
         let image = self.metadata.whole();
         let all = self.members.all.iter().map(|member| (member.id as i32, &member.client_addr.0));
@@ -121,7 +124,8 @@ impl Control {
         placed.map(|(id, (host, port))| (BrokerId(id), host, port)).collect()
     }
 
-    /// DescribeCluster. Nobody asks here who may do what, so there are no operations to be told.
+    /// Handles DescribeCluster. There is no authorisation, so authorised operations are not
+    /// reported.
     pub(crate) fn describe_cluster(&self, _: DescribeClusterRequest) -> DescribeClusterResponse {
         let brokers = self.living().into_iter().map(|(id, host, port)| {
             DescribeClusterBroker::default().with_broker_id(id).with_host(host).with_port(port)
@@ -133,20 +137,22 @@ impl Control {
             .with_cluster_authorized_operations(UNKNOWN_OPERATIONS)
     }
 
-    /// Whom clients take for the controller. Any broker hands on what only that one can do, so where it is
-    /// not known, or gone, this one will do: librdkafka would wait for a minute otherwise.
+    /// Returns the controller id to report to clients. Any broker forwards controller requests, so
+    /// this broker reports itself if the controller is unknown or fenced. Otherwise librdkafka
+    /// would wait for a minute.
     fn told_controller(&self) -> i32 {
         let controller = self.controller();
         if self.metadata.with(|image| image.lives(controller)) { controller } else { self.me }
     }
 
-    /// Where clients find a broker.
+    /// Returns the host and port on which clients reach `broker`.
     pub(crate) fn address_of(&self, broker: i32) -> Option<(StrBytes, i32)> {
         let member = u64::try_from(broker).ok().and_then(|id| self.members.get(id))?;
         Some(host_and_port(&member.client_addr.0))
     }
 
-    /// What a client is told of a topic that it names, by its name or its id.
+    /// Returns the metadata of one topic, requested by name or id. Creates the topic first if it is
+    /// missing and `auto_create` is set.
     async fn one_topic(
         &self,
         wanted: MetadataRequestTopic,
@@ -195,15 +201,16 @@ impl Control {
         told.unwrap_or_else(|| unknown(ResponseError::LeaderNotAvailable))
     }
 
-    /// Waits until there is a broker that could lead something: after a start they are heard before they
-    /// are registered.
+    /// Waits until some broker is unfenced and so can lead a partition. After startup, brokers
+    /// receive requests before they are registered.
     async fn somebody(&self) {
         let lives = |image: &Image| image.brokers.values().any(|broker| !broker.fenced);
         self.metadata.until(|image| lives(image).then_some(())).await;
     }
 
-    /// Has a topic created; -1 for as many partitions or copies as the controller's settings say.
-    /// The error is Kafka's code. Waits for as long as there is no controller.
+    /// Creates a topic through the controller. Pass -1 for `partitions` or `replication` to use the
+    /// controller's default. The error is a Kafka error code. Waits indefinitely if there is no
+    /// controller.
     pub(crate) async fn create_topic(
         &self,
         name: &str,
@@ -224,7 +231,8 @@ impl Control {
         }
     }
 
-    /// CreateTopics. What may not wait is not forwarded.
+    /// Handles CreateTopics. A request without a positive timeout is not forwarded to the
+    /// controller.
     pub(crate) async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let Some(until) = self.until(request.timeout_ms) else {
             return self.serve_create(request).await;
@@ -236,7 +244,7 @@ impl Control {
             return refuse_all(request, ResponseError::RequestTimedOut);
         };
         if !request.validate_only {
-            // Who asks this broker next shall find what was made.
+            // Wait for the new topics, so that the next request to this broker sees them.
             let made = told.topics.iter().filter(|topic| topic.error_code == 0);
             let names: Vec<&str> = made.map(|topic| topic.name.as_str()).collect();
             self.see(until, |image| names.iter().all(|name| image.topics.contains_key(*name)))
@@ -258,7 +266,7 @@ impl Control {
         out
     }
 
-    /// What a new topic is to have of its own.
+    /// Parses the setting overrides requested for a new topic.
     fn settings_of(&self, wanted: &CreatableTopic) -> Result<Settings, String> {
         let mut settings = Settings::default();
         for config in &wanted.configs {
@@ -328,37 +336,42 @@ fn refuse_all(request: CreateTopicsRequest, error: ResponseError) -> CreateTopic
     CreateTopicsResponse::default().with_topics(refused.collect())
 }
 
-/// Why a topic is not created, for people, where there are so many brokers.
+/// Returns the error message for a failed topic creation in a cluster of `brokers` brokers.
 fn explain(code: i16, wanted: &CreatableTopic, brokers: u64) -> String {
     let name = &**wanted.name;
     let copies = wanted.replication_factor;
     match ResponseError::try_from_code(code) {
         Some(ResponseError::InvalidTopicException) => {
             format!(
-                "`{name}` is no topic's name: 1 to {MAX_NAME} letters, digits, `.`, `_` and `-`"
+                "invalid topic name `{name}`: use 1 to {MAX_NAME} letters, digits, `.`, `_` or `-`"
             )
         }
-        Some(ResponseError::TopicAlreadyExists) => format!("there is a topic `{name}` already"),
+        Some(ResponseError::TopicAlreadyExists) => format!("the topic `{name}` already exists"),
         Some(ResponseError::InvalidPartitions) => format!(
-            "a topic has 1 to {MAX_PER_TOPIC} partitions, and all topics together {MAX_PARTITIONS} at most"
+            "a topic must have 1 to {MAX_PER_TOPIC} partitions, with at most {MAX_PARTITIONS} \
+             across all topics"
         ),
         Some(ResponseError::InvalidReplicationFactor) if copies > 0 => {
-            format!("{copies} copies of a partition need as many brokers, and there are {brokers}")
+            format!("replication factor {copies} exceeds the number of brokers ({brokers})")
         }
-        Some(ResponseError::InvalidReplicationFactor) => "a partition has at least one copy".into(),
+        Some(ResponseError::InvalidReplicationFactor) => {
+            "the replication factor must be at least 1".into()
+        }
         Some(ResponseError::InvalidReplicaAssignment) => {
-            "brokers choose by themselves who has which copy; ask for numbers only".into()
+            "manual replica assignment is not supported; specify only the partition count and \
+             replication factor"
+                .into()
         }
-        Some(ResponseError::LeaderNotAvailable) => "no broker is there that could lead it".into(),
+        Some(ResponseError::LeaderNotAvailable) => "no live broker can lead the new topic".into(),
         Some(ResponseError::RequestTimedOut) => {
-            "no controller answered in time; the topic may be created all the same".into()
+            "no response from the controller in time; the topic may yet be created".into()
         }
         Some(error) => error.to_string(),
         None => String::new(),
     }
 }
 
-/// What a client is told of a topic.
+/// Builds a topic's entry in a Metadata response.
 fn tell(image: &Image, name: &str, topic: &Topic) -> MetadataResponseTopic {
     let partition = |(number, state): (usize, &Arc<PartitionState>)| {
         let error = if state.leader < 0 { ResponseError::LeaderNotAvailable.code() } else { 0 };

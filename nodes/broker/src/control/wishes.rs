@@ -1,28 +1,28 @@
-//! What a broker wants of the controller for the partitions that it leads: other replicas in sync,
-//! and that the metadata remember how far their records are visible. Both are one request of
-//! Kafka's, sent again until it is answered; the answer says what is in force.
+//! Requests from a partition leader to the controller: changing the ISR, and recording high
+//! watermarks in the metadata. Both use Kafka's AlterPartition request, which is retried until the
+//! controller responds. The response carries the resulting partition state.
 //!
-//! Left out: a limit of time. Who waits no longer drops the future; the wish may be granted all the
-//! same, and the image says so then.
+//! There is no timeout. A caller that stops waiting drops the future. The change may still be
+//! applied, and then shows up in the image.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::AlterPartitionRequest;
 use kafka_protocol::messages::alter_partition_request::{PartitionData, TopicData};
-use kafka_protocol::messages::alter_partition_response::PartitionData as Granted;
+use kafka_protocol::messages::alter_partition_response::PartitionData as PartitionResult;
 
 use super::Control;
 use super::peers::{Ask, Told, WATERMARK_TAG};
 use super::topics::topic_id;
 use crate::place::Place;
 
-/// Why the in-sync replicas were not changed: the controller's code.
+/// The Kafka error code with which the controller rejected an AlterPartition request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AlterError(pub(crate) i16);
 
 impl Control {
-    /// Asks for other in-sync replicas of a partition that this broker leads. Returns those that
-    /// are in force, and the partition's epoch. Waits for as long as there is no controller.
+    /// Requests a new ISR for a partition that this broker leads. Returns the resulting ISR and
+    /// partition epoch. Waits indefinitely if there is no controller.
     pub(crate) async fn alter_partition(
         &self,
         place: &Place,
@@ -41,8 +41,8 @@ impl Control {
         Ok((granted.isr.into_iter().map(|replica| replica.0).collect(), granted.partition_epoch))
     }
 
-    /// Has the metadata remember that the high watermarks are at least these; they are durable
-    /// then. Waits for as long as there is no controller.
+    /// Durably records lower bounds for these high watermarks in the metadata log. Waits
+    /// indefinitely if there is no controller.
     pub(crate) async fn log_watermarks(&self, ends: &[(Place, i64)]) -> Result<(), AlterError> {
         let note = |(place, end): &(Place, i64)| {
             let end = Bytes::copy_from_slice(&end.to_be_bytes());
@@ -54,11 +54,12 @@ impl Control {
         self.ask_for(ends.iter().map(note).collect()).await.map(|_| ())
     }
 
-    /// What came of wishes for partitions, all of them granted.
+    /// Sends one AlterPartition request for all `changes`. Returns the per-partition results, or
+    /// the first error.
     async fn ask_for(
         &self,
         wishes: Vec<(Place, PartitionData)>,
-    ) -> Result<Vec<Granted>, AlterError> {
+    ) -> Result<Vec<PartitionResult>, AlterError> {
         let mut request = AlterPartitionRequest::default()
             .with_broker_id(self.me.into())
             .with_broker_epoch(self.epoch());
@@ -77,7 +78,7 @@ impl Control {
         let Told::Altered(told) = self.ask(Ask::Alter(request)).await else {
             return Err(AlterError(ResponseError::UnknownServerError.code()));
         };
-        let granted: Vec<Granted> =
+        let granted: Vec<PartitionResult> =
             told.topics.into_iter().flat_map(|topic| topic.partitions).collect();
         let codes = granted.iter().map(|granted| granted.error_code);
         match std::iter::once(told.error_code).chain(codes).find(|code| *code != 0) {

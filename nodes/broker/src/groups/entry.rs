@@ -1,41 +1,42 @@
-//! What lies in the log about groups: a generation with its members, what the leader of a generation gave
-//! each of them, offsets that were committed, and what was deleted. An entry says under which conditions it
-//! holds (the generation that it follows, the member that commits), and `ledger` refuses it where they do
-//! not: so a coordinator that was deposed can at worst propose in vain.
+//! The consumer group entries of the metadata log: generations with their members, assignments,
+//! offset commits and deletions. Each entry states its preconditions, such as the preceding
+//! generation or the committing member, and `store` rejects it if they do not hold. A deposed
+//! coordinator can therefore at worst propose an entry that is rejected.
 //!
-//! What is released stays as it is: whatever has more to say gets a kind of its own. Left out: who waits for
-//! what, and until when. That is the coordinator's memory (`group`).
+//! Released encodings never change: an entry that needs more fields gets a new variant. Pending
+//! requests and deadlines are not logged; they are in the coordinator's memory (see `group`).
 
 use bytes::Bytes;
 
 use crate::coding::{Coded, Label, List, coded, coded_fields};
 
-/// The most entries of one kind that an entry may bring: members, parts, offsets.
+/// The maximum number of members, assignments or offsets in one entry.
 pub(crate) const MAX_ITEMS: usize = 32_768;
 
-/// A member, as it named itself when it joined.
+/// A group member, as described by its JoinGroup request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Seat {
-    /// Its id, which a coordinator gave it.
+    /// The member id, assigned by a coordinator.
     pub(crate) id: Label,
-    /// The name under which it comes back after a restart, if it has one (KIP-345).
+    /// The group instance id of a static member, which survives restarts (KIP-345).
     pub(crate) instance: Option<Label>,
-    /// What its software calls itself.
+    /// The client id.
     pub(crate) client: Label,
-    /// Where it is.
+    /// The client's host.
     pub(crate) host: Label,
-    /// How long it may be silent.
+    /// The session timeout.
     pub(crate) session_ms: u32,
-    /// How long it may take to join again.
+    /// The rebalance timeout: how long the member may take to rejoin.
     pub(crate) rebalance_ms: u32,
-    /// The ways of assigning that it knows, the one that it likes best first, each with what it says there.
+    /// The supported assignment protocols in order of preference, each with the member's metadata
+    /// for it.
     pub(crate) protocols: List<(Label, Bytes)>,
-    /// What it was given.
+    /// The assignment from the group leader.
     pub(crate) assignment: Bytes,
 }
 
 impl Seat {
-    /// Bytes that it says of itself.
+    /// The total size of the member's protocol names and metadata, in bytes.
     pub(crate) fn said(&self) -> usize {
         self.protocols.0.iter().map(|(name, said)| name.len() + said.len()).sum()
     }
@@ -45,63 +46,63 @@ coded_fields! {
     Seat { id, instance, client, host, session_ms, rebalance_ms, protocols, assignment }
 }
 
-/// A generation of a group.
+/// One generation of a group: its protocol, leader and members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Roster {
-    /// Its number. Each is given once.
+    /// The generation id. Each id is used only once.
     pub(crate) generation: i32,
-    /// The kind of group: `consumer` for consumers.
+    /// The protocol type: `consumer` for consumer groups.
     pub(crate) kind: Label,
-    /// The way of assigning that all members know.
+    /// The selected assignment protocol, which all members support.
     pub(crate) protocol: Label,
-    /// The member that assigns.
+    /// The id of the member that computes the assignments.
     pub(crate) leader: Label,
-    /// All members, by id.
+    /// All members, sorted by id.
     pub(crate) seats: List<Seat>,
 }
 
 coded_fields! { Roster { generation, kind, protocol, leader, seats } }
 
-/// How far a group has come in a partition.
+/// A group's committed offset for one partition, as encoded in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Offset {
-    /// The topic.
     pub(crate) topic: Label,
-    /// The partition.
     pub(crate) partition: u32,
-    /// The next record.
+    /// The offset of the next record to consume.
     pub(crate) offset: i64,
-    /// One more than the epoch of the record before that; 0 if it is not known.
+    /// The leader epoch of the last consumed record plus one, or 0 if unknown.
     pub(crate) epoch: u32,
-    /// What the client wrote beside it.
+    /// The metadata string that the client committed with the offset.
     pub(crate) note: Label,
 }
 
 coded_fields! { Offset { topic, partition, offset, epoch, note } }
 
 coded! {
-    /// An entry.
+    /// A consumer group entry in the metadata log.
     Entry {
-        /// The group has a new generation, the one after the last.
+        /// Starts the group's next generation.
         1 Generation { group: Label, roster: Roster }
-        /// The leader of that generation gave each member its part.
+        /// Stores the assignment that the generation's leader computed for each member.
         2 Parts { group: Label, generation: i32, parts: List<(Label, Bytes)> }
-        /// The group has come so far. Whoever is in a group commits as that member of that generation;
-        /// nobody else commits while it has members.
+        /// Commits offsets. `by` is the committing member's id and generation. A non-member
+        /// (`None`) can commit only while the group is empty.
         3 Commit { group: Label, by: Option<(Label, i32)>, offsets: List<Offset> }
-        /// A member came back under another id, in the same generation, and keeps its part.
+        /// Replaces the member `from` with a static member that rejoined under a new id. The
+        /// generation and the member's assignment do not change.
         4 Reseat { group: Label, generation: i32, from: Label, seat: Seat }
-        /// The group is deleted, if it has no members.
+        /// Deletes the group, if it has no members.
         5 Delete { group: Label }
-        /// How far it had come in these partitions is forgotten.
+        /// Deletes the group's committed offsets for these partitions.
         6 Forget { group: Label, places: List<(Label, u32)> }
-        /// Groups without members have been so for that much longer. Those beyond `most_ms` are forgotten.
+        /// Adds `by_ms` to the idle time of every empty group, and deletes those that are idle for
+        /// longer than `most_ms`.
         7 Age { by_ms: u64, most_ms: u64 }
     }
 }
 
 impl Entry {
-    /// Whether it brings no more than there can be.
+    /// Whether the entry is within the size limit.
     pub(crate) fn is_sound(&self) -> bool {
         let count = match self {
             Entry::Generation { roster, .. } => roster.seats.0.len(),
@@ -113,7 +114,7 @@ impl Entry {
         count <= MAX_ITEMS
     }
 
-    /// Whether an entry that begins with that byte is known to this version.
+    /// Whether this version recognises entries whose first byte is `kind`.
     pub(crate) fn knows(kind: u8) -> bool {
         (1..=7).contains(&kind)
     }
@@ -127,7 +128,7 @@ mod tests {
         text.into()
     }
 
-    /// One entry of each kind, as released versions wrote it.
+    /// One entry of each kind, with the encoding that released versions wrote.
     fn entries() -> Vec<(Entry, &'static [u8])> {
         let group = label("g");
         let note = label("");
@@ -187,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_lie_in_bytes_as_they_always_did() {
+    fn entry_encoding_is_stable() {
         for (number, (entry, bytes)) in (1..).zip(entries()) {
             assert_eq!(entry.encode(), bytes, "{entry:?}");
             assert_eq!(Entry::decode(bytes), Some(entry.clone()));

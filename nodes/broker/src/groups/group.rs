@@ -1,14 +1,15 @@
-//! A group as its coordinator keeps it in memory: who is in it, who waits for what, and until when. Pure: it
-//! is told what members ask and what time it is, and says who is answered what and what the log is to hold.
-//! The rules are Kafka's for groups whose members assign (KIP-62, KIP-345, KIP-394).
+//! The coordinator's in-memory state of one group: its members, pending requests and deadlines.
+//! This is a pure state machine. Its inputs are member requests and the current time, and its
+//! outputs are responses and log entries. It follows Kafka's rules for client-side assignment
+//! (KIP-62, KIP-345, KIP-394).
 //!
-//! A group goes round: members **join**, the log gets a new **generation** of them, their leader
-//! **assigns**, the log gets the parts, and they work until somebody comes, goes or falls silent. Whoever
-//! asks meanwhile with an older generation is sent back to join. Each of these steps has an end: who has not
-//! done his by then is left out. No generation is told to anybody before the log has it, so that none is
-//! given twice.
+//! A rebalance is a cycle. Members **join**, the new **generation** is logged, the group leader
+//! **assigns** partitions, and the assignments are logged. The group is then stable until a member
+//! joins, leaves or times out. A request with an older generation is rejected, so that the member
+//! rejoins. Each step has a deadline, and members that miss it are removed. A generation is
+//! announced only after it is in the log, so no generation id is used twice.
 //!
-//! Left out: what an assignment means, which is the members' affair; offsets (`ledger`).
+//! Assignments are opaque to the coordinator. Committed offsets are in `store`.
 
 mod join;
 mod member;
@@ -28,27 +29,29 @@ use crate::rules::Plants;
 use member::Member;
 pub(crate) use told::{Effects, Joined, Ticket, Told, Who};
 
-/// The most bytes of all parts: they are one entry of the log.
+/// The maximum total size of a generation's assignments, which must fit in one log entry.
 const MAX_PARTS: usize = 16 << 20;
 
-/// Where a group is.
+/// A group's phase in the rebalance cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// It has no members.
+    /// The group has no members.
     Empty,
-    /// Members join, until that time at most. The first ones of a group wait for others until `rests`.
+    /// Members can join until `deadline`. In a previously empty group, the first members wait for
+    /// others until `initial_delay_end`.
     Joining { until: Mono, rests: Option<Mono> },
-    /// The log is about to have a generation.
+    /// The new generation is being appended to the log.
     Naming,
-    /// The leader assigns, until that time.
+    /// The leader must send the assignments before `deadline`.
     Assigning { until: Mono },
-    /// The log is about to have the parts.
+    /// The assignments are being appended to the log.
     Storing { until: Mono },
-    /// Members work. Those who never asked for their part have until that time.
+    /// The rebalance is complete. Members that have not sent SyncGroup must do so before
+    /// `deadline`.
     Stable { until: Option<Mono> },
 }
 
-/// A group.
+/// The coordinator's in-memory state of one consumer group.
 #[derive(Debug)]
 pub(crate) struct Group {
     name: Label,
@@ -57,19 +60,20 @@ pub(crate) struct Group {
     protocol: Label,
     leader: Label,
     members: BTreeMap<Label, Member>,
-    /// Ids that were given to who has not joined with them yet.
+    /// Member ids that were issued but not yet used to join, with their expiry times.
     pending: BTreeMap<Label, Mono>,
     phase: Phase,
-    /// Somebody came or went while the log was told of a generation.
+    /// Whether the membership changed while a generation was being logged, so that another
+    /// rebalance is needed.
     again: bool,
-    /// How long the first members wait for others.
+    /// How long the first members of an empty group wait for others to join.
     rest: Duration,
     plants: Plants,
 }
 
 impl Group {
-    /// A group as the log has it; its members have a whole session to be heard. `rest` is how long the first
-    /// members of an empty group wait for others.
+    /// Creates a group from its stored state, giving each member a full session. `initial_delay` is
+    /// how long the first members of an empty group wait for others to join.
     pub(crate) fn new(
         name: &Label,
         kept: Option<&Kept>,
@@ -104,12 +108,12 @@ impl Group {
         group
     }
 
-    /// Whether nobody is in it, nor about to be.
+    /// Whether the group has no members and no pending member ids.
     pub(crate) fn is_empty(&self) -> bool {
         self.phase == Phase::Empty && self.pending.is_empty()
     }
 
-    /// Kafka's word for where it is.
+    /// Kafka's name for the group's current state.
     pub(crate) fn state(&self) -> &'static str {
         match self.phase {
             Phase::Empty => "Empty",
@@ -119,25 +123,26 @@ impl Group {
         }
     }
 
-    /// The kind of group, its way of assigning, and its members with what they say there.
+    /// Returns the protocol type, the selected protocol, and each member with its metadata for that
+    /// protocol.
     pub(crate) fn described(&self) -> (&Label, &Label, Vec<(&Seat, Bytes)>) {
         let seats = self.members.values().map(|m| (&m.seat, m.says(&self.protocol)));
         (&self.kind, &self.protocol, seats.collect())
     }
 
-    /// The longest that a member may take to join again.
+    /// The longest rebalance timeout of any member.
     fn patience(&self) -> Duration {
         let longest = self.members.values().map(|member| member.seat.rebalance_ms).max();
         Duration::from_millis(u64::from(longest.unwrap_or(0)))
     }
 
-    /// The member that asks.
+    /// Looks up the member that sent a request, after checking its instance id.
     fn member(&mut self, who: &Who) -> Result<&mut Member, Kafka> {
         self.is_itself(who)?;
         self.members.get_mut(&who.id).ok_or(Kafka::UnknownMemberId)
     }
 
-    /// Whoever comes under a name of its own is the last that took it.
+    /// Checks that a static member's id is the one most recently issued for its instance id.
     fn is_itself(&self, Who { id, instance }: &Who) -> Result<(), Kafka> {
         let Some(instance) = instance else { return Ok(()) };
         match self.named(instance) {
@@ -147,13 +152,14 @@ impl Group {
         }
     }
 
-    /// The id of the member of that name.
+    /// Returns the member id of the static member with the given instance id.
     fn named(&self, instance: &Label) -> Option<&Label> {
         let found = self.members.values().find(|m| m.seat.instance.as_ref() == Some(instance));
         found.map(|member| &member.seat.id)
     }
 
-    /// Whether the others know a way of assigning that this one knows.
+    /// Whether a joining member has the group's protocol type and supports a protocol that all
+    /// other members support.
     fn suits(&self, kind: &Label, seat: &Seat) -> bool {
         let others = || self.members.values().filter(|member| member.seat.id != seat.id);
         let knows = |member: &Member, name: &Label| {
@@ -165,7 +171,7 @@ impl Group {
             && seat.protocols.0.iter().any(|(name, _)| shared(name))
     }
 
-    /// What a member of the present generation is told of it.
+    /// Builds the JoinGroup response for a member of the current generation.
     fn place(&self, id: &Label) -> Told {
         let all = || {
             let members = self.members.values();
@@ -182,7 +188,7 @@ impl Group {
         })
     }
 
-    /// The way of assigning that most members like best among those that all know.
+    /// Returns the protocol that most members prefer, among those that all members support.
     fn elected(&self) -> Label {
         let mut votes: BTreeMap<&Label, usize> = BTreeMap::new();
         let known = |name: &Label| {
@@ -198,7 +204,7 @@ impl Group {
         best.map(|(name, _)| name.clone()).unwrap_or_default()
     }
 
-    /// All members are to join again.
+    /// Starts a rebalance, which requires all members to rejoin.
     fn prepare(&mut self, now: Mono, effects: &mut Effects) {
         let until = now + self.patience();
         self.phase = match self.phase {
@@ -221,7 +227,7 @@ impl Group {
         }
     }
 
-    /// Begins a generation, if everybody is there or the time is up.
+    /// Starts the next generation if all members have joined or the deadline has passed.
     fn gather(&mut self, now: Mono, effects: &mut Effects) {
         let Phase::Joining { until, rests } = self.phase else { return };
         let here = self.pending.is_empty() && self.members.values().all(|m| m.joins.is_some());
@@ -229,14 +235,14 @@ impl Group {
         if waits && !(here && rests.is_none_or(|rests| now >= rests)) {
             return;
         }
-        // Who has a name of its own may be gone for as long as its session lasts.
+        // A static member that has not rejoined stays until its session expires.
         self.members.retain(|_, m| m.joins.is_some() || m.seat.instance.is_some());
         let joins = |m: &Member| m.joins.is_some();
         if !self.members.get(&self.leader).is_some_and(joins) {
             match self.members.values().find(|m| joins(m)) {
                 Some(first) => self.leader = first.seat.id.clone(),
                 None if self.members.is_empty() => self.leader = Label::default(),
-                // Nobody is there to assign.
+                // No member has rejoined, so none can compute the assignments.
                 None => {
                     self.phase = Phase::Joining { until: now + self.patience(), rests: None };
                     return;
@@ -260,7 +266,7 @@ impl Group {
         effects.log = Some(Entry::Generation { group: self.name.clone(), roster });
     }
 
-    /// The log has what it was to hold.
+    /// Advances the group after `entry` has been committed to the log.
     pub(crate) fn logged(&mut self, now: Mono, entry: &Entry) -> Effects {
         let mut effects = Effects::default();
         match entry {
@@ -286,7 +292,8 @@ impl Group {
                 let member = self.members.get_mut(&seat.id);
                 let ticket = member.and_then(|member| member.named.take());
                 if let Told::Joined(place) = self.place(&seat.id) {
-                    // It must not take itself for the leader: a stable group hears of no new parts.
+                    // The rejoined member must not act as leader, because a stable group accepts no
+                    // new assignments.
                     let leads = place.leader == seat.id;
                     let leader = if leads { from.clone() } else { place.leader };
                     let place = Joined { leader, members: Vec::new(), ..place };
@@ -298,7 +305,7 @@ impl Group {
         effects
     }
 
-    /// The log has the generation.
+    /// Responds to the pending JoinGroup requests once the generation is in the log.
     fn begins(&mut self, now: Mono, effects: &mut Effects) {
         let ids: Vec<Label> = self.members.keys().cloned().collect();
         for id in ids {
@@ -310,7 +317,7 @@ impl Group {
             }
         }
         let until = now + self.patience();
-        // Who hung up meanwhile is in it, until its session ends.
+        // A member that disconnected in the meantime stays until its session expires.
         self.phase = match self.members.is_empty() {
             true => Phase::Empty,
             false => Phase::Assigning { until },
@@ -321,7 +328,8 @@ impl Group {
         }
     }
 
-    /// A member asks for its part; the leader brings those of all.
+    /// Handles SyncGroup. A member requests its assignment, and the leader also supplies the
+    /// assignments of all members.
     pub(crate) fn sync(
         &mut self,
         now: Mono,
@@ -371,7 +379,7 @@ impl Group {
         effects
     }
 
-    /// A member says that it is there.
+    /// Handles Heartbeat.
     pub(crate) fn heartbeat(&mut self, now: Mono, who: &Who, generation: i32) -> Result<(), Kafka> {
         let present = self.generation;
         let phase = self.phase;
@@ -386,8 +394,8 @@ impl Group {
         }
     }
 
-    /// Whether a member may commit, as far as this coordinator knows. Who is in no group may while there are
-    /// no members.
+    /// Checks against the in-memory state that a member may commit offsets. A non-member may commit
+    /// only while the group is empty.
     pub(crate) fn may_commit(
         &mut self,
         now: Mono,
@@ -399,14 +407,14 @@ impl Group {
         }
         let rebalances = !matches!(self.phase, Phase::Stable { .. } | Phase::Joining { .. });
         match self.heartbeat(now, who, generation) {
-            // What it has read before it joins again is worth keeping.
+            // Let a member commit its progress before it rejoins.
             Err(Kafka::RebalanceInProgress) if !rebalances => Ok(()),
             Ok(()) if rebalances => Err(Kafka::RebalanceInProgress),
             said => said,
         }
     }
 
-    /// A member goes.
+    /// Handles LeaveGroup.
     pub(crate) fn leave(&mut self, now: Mono, who: &Who) -> Result<Effects, Kafka> {
         let mut effects = Effects::default();
         let id = match &who.instance {
@@ -431,8 +439,8 @@ impl Group {
         }
     }
 
-    /// Who had that ticket hears no answer any more, because its connection broke: it has one session to come
-    /// back.
+    /// Cancels the pending request `ticket` after its connection broke. The member gets one session
+    /// timeout to come back.
     pub(crate) fn hang_up(&mut self, now: Mono, ticket: Ticket) {
         for member in self.members.values_mut() {
             for waits in [&mut member.joins, &mut member.named, &mut member.syncs] {
@@ -444,7 +452,7 @@ impl Group {
         }
     }
 
-    /// The time has come that `due` named.
+    /// Handles expired deadlines. Call it when the time returned by `next_deadline` is reached.
     pub(crate) fn tick(&mut self, now: Mono) -> Effects {
         let mut effects = Effects::default();
         self.pending.retain(|_, ends| *ends > now);
@@ -466,7 +474,7 @@ impl Group {
         }
         match &mut self.phase {
             Phase::Stable { until } if until.is_some_and(|until| now >= until) => *until = None,
-            // The log has not had the parts for so long: whoever waits is to try again.
+            // The assignments were not logged before the deadline, so waiting members must rejoin.
             Phase::Assigning { until } | Phase::Storing { until } if now >= *until => {
                 self.prepare(now, &mut effects);
             }
@@ -476,7 +484,7 @@ impl Group {
         effects
     }
 
-    /// When something is due next, if nothing else happens.
+    /// Returns the group's earliest deadline, or `Mono::NEVER` if it has none.
     pub(crate) fn due(&self) -> Mono {
         let held = self.plants.silence_ignored;
         let members = self.members.values().filter(|member| !member.waits() && !held);
@@ -494,12 +502,13 @@ impl Group {
         members.chain(self.pending.values().copied()).chain([phase]).min().unwrap_or(Mono::NEVER)
     }
 
-    /// Who waits for an answer.
+    /// Returns the tickets of all pending requests.
     pub(crate) fn tickets(&self) -> impl Iterator<Item = Ticket> {
         self.members.values().flat_map(|m| m.joins.into_iter().chain(m.named).chain(m.syncs))
     }
 
-    /// Nobody could be heard for so long.
+    /// Extends every session by `span`, a period in which the coordinator could not receive
+    /// heartbeats.
     pub(crate) fn was_deaf(&mut self, span: Duration) {
         for member in self.members.values_mut() {
             member.ends = member.ends + span;

@@ -1,5 +1,6 @@
-//! A group told what members ask, second by second, with a log that holds what it is given at once or later;
-//! and any course of events, after which nobody waits for longer than he may.
+//! Drives a group with member requests and a manual clock, against a log that commits either
+//! immediately or on demand. A property test checks that every request gets a response in bounded
+//! time.
 
 use proptest::prelude::*;
 
@@ -26,14 +27,14 @@ fn seat(id: &str, protocols: &[(&str, &str)]) -> Seat {
     }
 }
 
-/// A group, and the log that it writes to.
+/// A group and the store that its log entries are applied to.
 struct Hall {
     group: Group,
     ledger: Ledger,
     now: u64,
     ticket: Ticket,
     told: BTreeMap<Ticket, Told>,
-    /// What the log does not hold yet, where it is slow.
+    /// Entries that are not committed yet, when `slow_log` is set.
     pending: Vec<Entry>,
     slow: bool,
 }
@@ -50,7 +51,7 @@ impl Hall {
 
     fn follows(&mut self, effects: Effects) {
         for (ticket, told) in effects.told {
-            assert!(self.told.insert(ticket, told).is_none(), "{ticket} is answered twice");
+            assert!(self.told.insert(ticket, told).is_none(), "request {ticket} got two responses");
         }
         self.pending.extend(effects.log);
         if !self.slow {
@@ -58,11 +59,13 @@ impl Hall {
         }
     }
 
-    /// The log holds everything.
+    /// Commits all pending log entries.
     fn log(&mut self) {
         while !self.pending.is_empty() {
             let entry = self.pending.remove(0);
-            self.ledger.apply(&entry, Plants::default()).expect("what a coordinator wants holds");
+            self.ledger
+                .apply(&entry, Plants::default())
+                .expect("the store should accept the coordinator's entry");
             let effects = self.group.logged(at(self.now), &entry);
             self.follows(effects);
         }
@@ -95,14 +98,14 @@ impl Hall {
         self.ticket
     }
 
-    /// Time goes by, and what is due is done when it is.
+    /// Advances the clock by `ms`, handling each deadline at its due time.
     fn pass(&mut self, ms: u64) {
         let end = self.now + ms;
         while self.group.due() <= at(end) {
             self.now = self.now.max((self.group.due().0 / 1_000_000).saturating_sub(1_000_000));
             let effects = self.group.tick(at(self.now));
             self.follows(effects);
-            assert!(self.group.due() > at(self.now), "what was due is still due");
+            assert!(self.group.due() > at(self.now), "`tick` left an expired deadline");
         }
         self.now = end;
     }
@@ -132,7 +135,7 @@ impl Hall {
         self.group.heartbeat(at(self.now), &who(id), generation)
     }
 
-    /// A group of `a`, which leads, and `b`, at work in generation 2.
+    /// Returns a stable group in generation 2, with leader `a` and member `b`.
     fn two() -> Hall {
         let mut hall = Hall::new(0);
         let first = hall.join("a", &[("range", "")]);
@@ -156,12 +159,12 @@ fn who(id: &str) -> Who {
 }
 
 #[test]
-fn members_join_are_given_their_parts_and_work() {
+fn members_join_and_receive_assignments() {
     let mut hall = Hall::two();
     assert_eq!((hall.group.state(), hall.beats("b", 2)), ("Stable", Ok(())));
     assert_eq!(hall.beats("b", 1), Err(Kafka::IllegalGeneration));
     assert_eq!(hall.beats("c", 2), Err(Kafka::UnknownMemberId));
-    // Who missed the answer is told again, and nobody else is disturbed.
+    // A member that missed the response gets it again, without a rebalance.
     let again = hall.join("b", &[("range", "")]);
     assert_eq!(hall.joined(again).generation, 2);
     let again = hall.sync("b", 2, &[]);
@@ -170,7 +173,7 @@ fn members_join_are_given_their_parts_and_work() {
 }
 
 #[test]
-fn who_is_silent_leaves_and_the_others_go_on() {
+fn expired_member_is_removed() {
     let mut hall = Hall::two();
     for _ in 0..3 {
         hall.pass(4000);
@@ -183,11 +186,11 @@ fn who_is_silent_leaves_and_the_others_go_on() {
 }
 
 #[test]
-fn whoever_does_not_join_again_is_left_out_in_time() {
+fn member_that_does_not_rejoin_is_removed_at_rebalance_timeout() {
     let mut hall = Hall::two();
     let new = hall.join("c", &[("range", "")]);
     for _ in 0..14 {
-        // `a` lives, and is too busy to join again.
+        // `a` sends heartbeats but is too busy to rejoin.
         hall.pass(4000);
         assert_eq!(hall.beats("a", 2), Err(Kafka::RebalanceInProgress));
     }
@@ -198,7 +201,7 @@ fn whoever_does_not_join_again_is_left_out_in_time() {
 }
 
 #[test]
-fn a_leader_that_never_assigns_is_left_out() {
+fn leader_that_never_assigns_is_removed() {
     let mut hall = Hall::two();
     let b = hall.join("b", &[("range", "other")]);
     let a = hall.join("a", &[("range", "")]);
@@ -214,7 +217,7 @@ fn a_leader_that_never_assigns_is_left_out() {
 }
 
 #[test]
-fn the_first_members_wait_for_others() {
+fn first_members_wait_for_the_initial_delay() {
     let mut hall = Hall::new(3000);
     let a = hall.join("a", &[("range", ""), ("sticky", "")]);
     hall.pass(2000);
@@ -231,14 +234,14 @@ fn the_first_members_wait_for_others() {
 }
 
 #[test]
-fn nobody_hears_of_a_generation_before_the_log_has_it() {
+fn generation_is_announced_only_after_it_is_logged() {
     let mut hall = Hall::new(0);
     hall.slow = true;
     let a = hall.join("a", &[("range", "")]);
     let b = hall.join("b", &[("range", "")]);
-    assert!(hall.told.is_empty(), "the log has nothing yet");
+    assert!(hall.told.is_empty(), "nothing is logged yet");
     hall.log();
-    // `b` came too late for the first one.
+    // `b` joined too late for the first generation.
     assert_eq!(hall.joined(a).generation, 1);
     assert!(!hall.told.contains_key(&b));
     assert_eq!(hall.group.state(), "PreparingRebalance");
@@ -248,7 +251,7 @@ fn nobody_hears_of_a_generation_before_the_log_has_it() {
 }
 
 #[test]
-fn a_member_with_a_name_comes_back_and_nothing_changes() {
+fn static_member_rejoins_without_rebalance() {
     let mut hall = Hall::new(0);
     let named =
         |id: &str, name: &str| Seat { instance: Some(name.into()), ..seat(id, &[("range", "")]) };
@@ -268,7 +271,7 @@ fn a_member_with_a_name_comes_back_and_nothing_changes() {
 }
 
 #[test]
-fn who_has_no_id_is_given_one_first_if_it_can_ask_again() {
+fn new_member_is_issued_an_id_before_joining() {
     let mut hall = Hall::new(0);
     let kind = "consumer".into();
     let new = Label::from("m");
@@ -283,7 +286,7 @@ fn who_has_no_id_is_given_one_first_if_it_can_ask_again() {
 }
 
 #[test]
-fn the_next_coordinator_goes_on_with_what_the_log_has() {
+fn new_coordinator_resumes_from_the_log() {
     let hall = Hall::two();
     let kept = hall.ledger.get("g").cloned();
     let customs = (Duration::ZERO, Plants::default());
@@ -296,7 +299,7 @@ fn the_next_coordinator_goes_on_with_what_the_log_has() {
     assert_eq!((next.state(), next.due()), ("Stable", at(109_000)));
 }
 
-/// What may happen.
+/// One step of a randomly generated test.
 #[derive(Clone, Debug)]
 enum Step {
     Join(u8),
@@ -323,10 +326,10 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    /// Whatever members do, whoever waits is answered within two rebalances of the longest kind, and a part
-    /// is given to one member of a generation.
+    /// For any sequence of steps, every request gets a response within two maximum-length
+    /// rebalances, and each assignment goes only to its own member.
     #[test]
-    fn nobody_waits_for_ever(steps in steps(), rest in 0..3000u64) {
+    fn every_request_gets_a_response(steps in steps(), rest in 0..3000u64) {
         let mut hall = Hall::new(rest);
         hall.slow = true;
         let mut last: BTreeMap<u8, Ticket> = BTreeMap::new();
@@ -368,7 +371,7 @@ proptest! {
         hall.pass(u64::from(2 * REBALANCE + SESSION) + 10_000);
         for ticket in 1..=hall.ticket {
             let told = hall.told.contains_key(&ticket);
-            prop_assert!(told, "{ticket} of {} waits: {:?}", hall.ticket, hall.group);
+            prop_assert!(told, "request {ticket} of {} got no response: {:?}", hall.ticket, hall.group);
         }
         for (ticket, told) in &hall.told {
             if let Told::Given(part) = told && !part.is_empty() {

@@ -1,11 +1,13 @@
-//! What survives of groups: the generation of each with its members and their parts, and how far it has come
-//! in each partition. The log of the metadata makes it, on every broker alike; [`Ledger::apply`] is the only
-//! way to change it. It decides what holds: a generation follows the last one, a commit is one of a member
-//! of the present generation.
+//! The durable state of consumer groups: each group's generation, members, assignments and
+//! committed offsets. Every broker builds the same store from the metadata log, and
+//! [`GroupStore::apply`] is the only way to change it. The store validates each entry: a generation
+//! must follow the previous one, and a commit must come from a member of the current generation.
 //!
-//! A group that has no members ages. Its age is time that coordinators have lived through, not the distance
-//! of two dates: a clock that is set deletes nothing, nor does a cluster that was off for a month. Left out:
-//! forgetting single partitions that a group with members no longer reads (KIP-496).
+//! Empty groups expire. Their idle time is measured by running coordinators, not by comparing
+//! timestamps, so neither a clock change nor a month of cluster downtime deletes a group.
+//!
+//! Not supported: expiring the offsets of individual partitions that a non-empty group no longer
+//! consumes (KIP-496).
 
 use std::collections::BTreeMap;
 
@@ -16,40 +18,40 @@ use super::entry::{Entry, Offset, Roster, Seat};
 use crate::coding::{Coded, Label, List};
 use crate::rules::Plants;
 
-/// The most groups. Who would begin another one is refused.
+/// The maximum number of groups. Attempts to create more are rejected.
 pub(crate) const MAX_GROUPS: usize = 10_000;
 
-/// How far a group has come in a partition.
+/// A group's committed offset for one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reached {
-    /// The next record.
+    /// The offset of the next record to consume.
     pub(crate) offset: i64,
-    /// The epoch of the record before that; -1 if it is not known.
+    /// The leader epoch of the last consumed record, or -1 if unknown.
     pub(crate) epoch: i32,
-    /// What the client wrote beside it.
+    /// The metadata string that the client committed with the offset.
     pub(crate) note: Label,
 }
 
-/// A group.
+/// The durable state of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Kept {
-    /// Its present generation. Generation 0 has no members.
+    /// The current generation. Generation 0 has no members.
     pub(crate) roster: Roster,
-    /// Whether the members have their parts.
+    /// Whether the assignments of the current generation are stored.
     pub(crate) assigned: bool,
-    /// By topic and partition.
+    /// The committed offsets, by topic and partition.
     pub(crate) offsets: BTreeMap<(Label, u32), Reached>,
-    /// How long it has had no members, and nobody has committed anything.
+    /// How long the group has had neither members nor commits.
     idle_ms: u64,
 }
 
 impl Kept {
-    /// Whether nobody is in it.
+    /// Whether the group has no members.
     pub(crate) fn is_empty(&self) -> bool {
         self.roster.seats.0.is_empty()
     }
 
-    /// What tells groups apart, but for their offsets.
+    /// Returns the fingerprint of the group's state, excluding its offsets.
     fn weight(&self, group: &Label) -> Weight {
         let mut out = Vec::new();
         (group.clone(), self.assigned, self.idle_ms).put(&mut out);
@@ -58,7 +60,7 @@ impl Kept {
     }
 }
 
-/// A hash of something that is kept, and its bytes.
+/// The hash and encoded size, in bytes, of stored data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Weight(u64, u64);
 
@@ -81,7 +83,7 @@ fn told((topic, partition): (&Label, u32), reached: &Reached) -> Offset {
     Offset { topic: topic.clone(), partition, offset, epoch: (epoch + 1) as u32, note }
 }
 
-/// All groups.
+/// The durable state of all consumer groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ledger {
     groups: BTreeMap<Label, Kept>,
@@ -89,27 +91,27 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// The group of that name.
+    /// Looks up a group by name.
     pub(crate) fn get(&self, group: &str) -> Option<&Kept> {
         self.groups.get(&Label::from(group))
     }
 
-    /// All groups by name.
+    /// Returns all groups, sorted by name.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&Label, &Kept)> {
         self.groups.iter()
     }
 
-    /// A number that equal ledgers share; 0 without groups.
+    /// A hash that is equal for equal stores, and 0 for an empty store.
     pub(crate) fn hash(&self) -> u64 {
         self.weight.0
     }
 
-    /// About as many bytes as `encode` makes.
+    /// The approximate size of the output of `encode`.
     pub(crate) fn size(&self) -> u64 {
         self.weight.1
     }
 
-    /// Whether any group is without members.
+    /// Whether any group has no members.
     pub(crate) fn ages(&self) -> bool {
         self.groups.values().any(Kept::is_empty)
     }
@@ -123,7 +125,7 @@ impl Ledger {
         }
     }
 
-    /// Changes a group, which begins with that where there is none.
+    /// Applies `change` to a group, creating the group if it does not exist.
     fn alter(&mut self, group: &Label, change: impl FnOnce(&mut Kept)) {
         let known = self.groups.get(group).map(|kept| kept.weight(group));
         if let Some(weight) = known {
@@ -159,7 +161,7 @@ impl Ledger {
         }
     }
 
-    /// Forgets how far groups had come in a topic that is gone.
+    /// Removes all committed offsets for a deleted topic.
     pub(crate) fn forget_topic(&mut self, topic: &str) {
         let mut gone = Vec::new();
         for (group, kept) in &self.groups {
@@ -170,7 +172,7 @@ impl Ledger {
         gone.into_iter().for_each(|(group, place)| self.reach(&group, place, None));
     }
 
-    /// Carries out an entry; the same ledger and entry lead to the same ledger and answer.
+    /// Applies a log entry. The same store and entry always produce the same store and result.
     pub(crate) fn apply(&mut self, entry: &Entry, plants: Plants) -> Result<(), Kafka> {
         if !entry.is_sound() {
             return Err(Kafka::InvalidRequest);
@@ -301,7 +303,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// All groups in bytes: name, roster, whether its parts are given, age, offsets.
+    /// Encodes all groups, each as its name, generation metadata, assigned flag, idle time and
+    /// offsets.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.size() as usize + 16);
         (self.groups.len() as u32).put(&mut out);
@@ -316,7 +319,8 @@ impl Ledger {
         out
     }
 
-    /// What `encode` wrote; `None` if these bytes do not begin with that.
+    /// Decodes the output of `encode` from the front of `from`. Returns `None` if the bytes are
+    /// invalid.
     pub(crate) fn take(from: &mut &[u8]) -> Option<Ledger> {
         let mut ledger = Ledger::default();
         for _ in 0..u32::take(from)? {

@@ -1,5 +1,5 @@
-//! What the log makes of groups: who may commit, that a generation follows the last, that groups age by time
-//! that was lived through; and that ledgers are equal, hash alike and read back whatever happened to them.
+//! Tests of the group store: commit validation, generation order and expiry of empty groups. A
+//! property test checks that any store survives an encoding round trip with the same hash.
 
 use proptest::prelude::*;
 
@@ -30,7 +30,7 @@ fn reached(ledger: &Ledger, group: &str, partition: u32) -> Option<i64> {
 }
 
 #[test]
-fn a_member_of_the_present_generation_commits_and_nobody_else() {
+fn only_members_of_the_current_generation_can_commit() {
     let mut ledger = Ledger::default();
     assert_eq!(apply(&mut ledger, &commit("g", Some(("a", 1)), 0, 1)), Err(Kafka::UnknownMemberId));
     apply(&mut ledger, &generation("g", 1, &["a"])).unwrap();
@@ -47,13 +47,17 @@ fn a_member_of_the_present_generation_commits_and_nobody_else() {
     assert_eq!(apply(&mut ledger, &Entry::Delete { group: label("g") }), Err(Kafka::NonEmptyGroup));
     apply(&mut ledger, &generation("g", 3, &[])).unwrap();
     apply(&mut ledger, &commit("g", None, 0, 3)).unwrap();
-    assert_eq!(reached(&ledger, "g", 0), Some(3), "whoever is in no group may set it back");
+    assert_eq!(
+        reached(&ledger, "g", 0),
+        Some(3),
+        "a non-member can rewind the offset of an empty group"
+    );
     apply(&mut ledger, &Entry::Delete { group: label("g") }).unwrap();
     assert_eq!(ledger, Ledger::default());
 }
 
 #[test]
-fn groups_without_members_are_forgotten_after_time_that_was_lived_through() {
+fn empty_groups_expire_after_the_retention_time() {
     let mut ledger = Ledger::default();
     apply(&mut ledger, &commit("alone", None, 0, 5)).unwrap();
     apply(&mut ledger, &generation("busy", 1, &["a"])).unwrap();
@@ -61,7 +65,7 @@ fn groups_without_members_are_forgotten_after_time_that_was_lived_through() {
     apply(&mut ledger, &age).unwrap();
     apply(&mut ledger, &commit("alone", None, 0, 6)).unwrap();
     apply(&mut ledger, &age).unwrap();
-    assert_eq!(reached(&ledger, "alone", 0), Some(6), "a commit begins the time anew");
+    assert_eq!(reached(&ledger, "alone", 0), Some(6), "a commit resets the idle time");
     apply(&mut ledger, &age).unwrap();
     assert!(ledger.get("alone").is_none() && ledger.get("busy").is_some() && !ledger.ages());
 }
@@ -97,7 +101,7 @@ fn entries() -> impl Strategy<Value = Vec<Entry>> {
 
 proptest! {
     #[test]
-    fn a_ledger_reads_back_and_its_hash_is_that_of_what_it_holds(
+    fn store_round_trips_with_the_same_hash(
         entries in entries(), forgets in any::<bool>(),
     ) {
         let mut ledger = Ledger::default();
@@ -111,7 +115,7 @@ proptest! {
         let bytes = ledger.encode();
         let from = &mut &bytes[..];
         let read = Ledger::take(from);
-        prop_assert_eq!(read.as_ref(), Some(&ledger), "with hash and size");
+        prop_assert_eq!(read.as_ref(), Some(&ledger), "the hash and size must match too");
         prop_assert!(from.is_empty());
         for cut in 0..bytes.len() {
             prop_assert!(Ledger::take(&mut &bytes[..cut]).is_none());

@@ -1,12 +1,13 @@
-//! Consumer groups: who reads which partitions, and how far each group has come. Whoever leads the metadata's
-//! group, the controller, coordinates all of them.
+//! Consumer groups: partition assignments and committed offsets. The controller, which is the
+//! metadata Raft leader, coordinates all groups.
 //!
-//! What survives is in the log of the metadata (`entry`, `ledger`): generations, parts, offsets. Who waits
-//! for what, and who was heard when, is the coordinator's memory (`group`); the next one begins with what
-//! the log has, and gives every member a whole session. Nothing is told to a member before the log has it,
-//! so a coordinator that was deposed unawares says nothing that does not hold.
+//! Durable state (generations, assignments and offsets) is in the metadata log; see `entry` and
+//! `store`. Pending requests and heartbeat times are only in the coordinator's memory; see `group`.
+//! A new coordinator starts from the log and gives every member a full session. Members get a
+//! response only after its content is in the log, so a deposed coordinator that is unaware of it
+//! never reports invalid state.
 //!
-//! Left out: transactions' offsets; groups whose coordinator assigns (KIP-848).
+//! Not supported: transactional offset commits, coordinator-side assignment (KIP-848).
 
 pub(crate) mod entry;
 pub(crate) mod group;
@@ -31,7 +32,8 @@ use group::{Effects, Group, Told, Who};
 use ledger::Kept;
 use office::{LOOK, Office, Waiting};
 
-/// The groups that this broker coordinates, if it does. Clones share them.
+/// A handle to the consumer groups that this broker coordinates while it is the controller. Clones
+/// share the same state.
 #[derive(Clone)]
 pub(crate) struct Groups(Arc<Inner>);
 
@@ -40,20 +42,20 @@ struct Inner {
     thread: Thread,
     control: Control,
     office: Mutex<Office>,
-    /// Wakes the task that looks after what is due.
+    /// Wakes the timer task when a deadline may have moved earlier.
     sooner: Notify,
 }
 
-/// A group as people are told of it.
+/// A group's state and members, as reported by DescribeGroups.
 pub(crate) struct Described {
     pub(crate) state: &'static str,
     pub(crate) kind: Label,
     pub(crate) protocol: Label,
-    /// The members, each with what it says to others.
+    /// The members, each with its metadata for the selected protocol.
     pub(crate) members: Vec<(Seat, Bytes)>,
 }
 
-/// Who asked and no longer listens, unless it was answered.
+/// Cancels a pending request when dropped, unless the request got its response.
 struct Listening<'a> {
     groups: &'a Groups,
     group: &'a Label,
@@ -72,7 +74,8 @@ impl Drop for Listening<'_> {
 }
 
 impl Groups {
-    /// None yet. The first members of an empty group wait for others as long as `rest`.
+    /// Creates a coordinator with no groups. The first members of an empty group wait
+    /// `initial_delay` for others to join.
     pub(crate) fn new(host: &Host, control: &Control, rest: Duration) -> Groups {
         let office = Mutex::new(Office::new(rest, control.plants()));
         let sooner = Notify::new();
@@ -82,7 +85,8 @@ impl Groups {
         Groups(Arc::new(Inner { host, thread, control, office, sooner }))
     }
 
-    /// Makes sure that this broker coordinates, and that it knows what others decided before.
+    /// Checks that this broker is the coordinator. On becoming the coordinator, waits for all
+    /// earlier decisions and loads the groups from the store.
     async fn enter(&self) -> Result<(), Kafka> {
         let Inner { control, office, .. } = &*self.0;
         if !control.leads() {
@@ -105,7 +109,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Hands something to a group, and waits for the answer.
+    /// Submits a request to a group and waits for the response.
     async fn ask(
         &self,
         group: &Label,
@@ -123,7 +127,7 @@ impl Groups {
         Ok(told)
     }
 
-    /// Lets something happen to a group, and what follows from it.
+    /// Calls `f` on a group and carries out the effects that it returns.
     fn happens<T>(
         &self,
         group: &Label,
@@ -147,7 +151,7 @@ impl Groups {
         found
     }
 
-    /// The same, and something may be due sooner now.
+    /// Like `with_group`, but also wakes the timer task, because a deadline may have moved earlier.
     fn changes<T>(
         &self,
         group: &Label,
@@ -158,12 +162,13 @@ impl Groups {
         found
     }
 
-    /// What is only looked at.
+    /// Like `with_group`, for operations that produce no effects.
     fn look<T>(&self, group: &Label, look: impl FnOnce(&mut Group, Mono) -> T) -> T {
         self.happens(group, |_, found, now| (Effects::default(), look(found, now)))
     }
 
-    /// Has the log hold what a group wants. Where it refuses, this memory is wrong and is begun anew.
+    /// Appends a group's entry to the metadata log. If that fails, the in-memory group no longer
+    /// matches the log and is discarded.
     async fn logs(self, group: Label, entry: Entry) {
         if let Err(why) = self.0.control.log_group(&entry).await {
             return self.0.office.lock().forget(&group, why);
@@ -178,7 +183,8 @@ impl Groups {
         self.changes(&group, |_, found, now| (found.logged(now, &entry), ()));
     }
 
-    /// Does what is due, for as long as this broker coordinates and has groups.
+    /// The timer task. Handles expired deadlines for as long as this broker is the coordinator and
+    /// has groups.
     async fn look_after(self) {
         let Inner { host, control, office, sooner, .. } = &*self.0;
         let mut planned = host.now();
@@ -187,7 +193,7 @@ impl Groups {
             if !control.leads() {
                 office.lock().quit();
             }
-            // Whoever was held itself has heard nobody meanwhile.
+            // If this task was stalled, no heartbeats could be received during the stall.
             let late = now.since(planned);
             let late = if late > LOOK { late } else { Duration::ZERO };
             let Some((due, next)) = office.lock().due(now, late) else { return };
@@ -199,7 +205,7 @@ impl Groups {
         }
     }
 
-    /// JoinGroup.
+    /// Handles JoinGroup.
     pub(crate) async fn join(
         &self,
         group: &Label,
@@ -217,7 +223,7 @@ impl Groups {
         told.await.unwrap_or_else(Told::Refused)
     }
 
-    /// SyncGroup.
+    /// Handles SyncGroup.
     pub(crate) async fn sync(
         &self,
         group: &Label,
@@ -228,7 +234,7 @@ impl Groups {
         told.await.unwrap_or_else(Told::Refused)
     }
 
-    /// Heartbeat.
+    /// Handles Heartbeat.
     pub(crate) async fn heartbeat(
         &self,
         group: &Label,
@@ -239,7 +245,7 @@ impl Groups {
         self.look(group, |found, now| found.heartbeat(now, who, generation))
     }
 
-    /// LeaveGroup.
+    /// Handles LeaveGroup.
     pub(crate) async fn leave(&self, group: &Label, who: &Who) -> Result<(), Kafka> {
         self.enter().await?;
         self.changes(group, |_, found, now| match found.leave(now, who) {
@@ -248,7 +254,7 @@ impl Groups {
         })
     }
 
-    /// OffsetCommit.
+    /// Handles OffsetCommit.
     pub(crate) async fn commit(
         &self,
         group: &Label,
@@ -274,7 +280,8 @@ impl Groups {
         self.0.control.log_group(&entry).await
     }
 
-    /// How far a group has come, as everything says that was acknowledged before.
+    /// Returns a group's stored state, including every offset commit that was acknowledged before
+    /// the call.
     pub(crate) async fn reached(&self, group: &Label) -> Result<Option<Kept>, Kafka> {
         if !self.0.control.plants().offsets_read_anywhere {
             self.enter().await?;
@@ -283,7 +290,7 @@ impl Groups {
         Ok(self.0.control.ledger().with(|ledger| ledger.get(group).cloned()))
     }
 
-    /// What a group is like; `None` if there is none.
+    /// Describes a group, or returns `None` if it does not exist.
     pub(crate) async fn describe(&self, group: &Label) -> Result<Option<Described>, Kafka> {
         self.enter().await?;
         if self.0.control.ledger().with(|ledger| ledger.get(group).is_none()) {
@@ -298,7 +305,7 @@ impl Groups {
         }))
     }
 
-    /// All groups: name, kind, state.
+    /// Returns the name, protocol type and state of every group.
     pub(crate) async fn list(&self) -> Result<Vec<(Label, Label, &'static str)>, Kafka> {
         self.enter().await?;
         let known = |kept: &Kept| kept.roster.kind.clone();
@@ -309,14 +316,15 @@ impl Groups {
         Ok(all.into_iter().map(|(group, kind)| (group.clone(), kind, state(&group))).collect())
     }
 
-    /// The topics that a group's members read, as far as they say so in Kafka's own words.
+    /// Returns the topics that a group's members subscribe to. Only subscriptions in Kafka's
+    /// consumer protocol are understood.
     pub(crate) async fn subscribed(&self, group: &Label) -> Result<BTreeSet<String>, Kafka> {
         let described = self.describe(group).await?.ok_or(Kafka::GroupIdNotFound)?;
         let said = described.members.iter().filter(|_| &*described.kind == "consumer");
         Ok(said.flat_map(|(_, said)| subscription::topics(said)).collect())
     }
 
-    /// DeleteGroups, one of them.
+    /// Deletes one group, for DeleteGroups.
     pub(crate) async fn delete(&self, group: &Label) -> Result<(), Kafka> {
         self.enter().await?;
         if !self.look(group, |found, _| found.is_empty()) {
@@ -327,7 +335,7 @@ impl Groups {
         Ok(())
     }
 
-    /// OffsetDelete.
+    /// Handles OffsetDelete.
     pub(crate) async fn forget(
         &self,
         group: &Label,

@@ -1,8 +1,9 @@
-//! What a coordinator has in memory while it is one: its groups, and who waits for an answer. When it ceases
-//! to be one, all of it is forgotten, and whoever waits hears that it is to ask somebody else.
+//! The group coordinator's in-memory state: its groups and their pending requests. When the broker
+//! stops being the coordinator, all of it is dropped and pending requests fail with
+//! `NOT_COORDINATOR`.
 //!
-//! A group that nobody is in takes no memory here: it begins anew with what the log has. Left out: the log
-//! itself, and time, which is told.
+//! Empty groups are not kept in memory; they are reloaded from the group store when needed. This
+//! module does not access the log or the clock: the caller passes in the time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,10 +18,10 @@ use super::ledger::Kept;
 use crate::coding::Label;
 use crate::rules::Plants;
 
-/// How often a coordinator makes sure that it still is one.
+/// How often a coordinator checks that it is still the leader.
 pub(super) const LOOK: Duration = Duration::from_millis(200);
 
-/// Who waits for an answer, by ticket.
+/// The response channels of pending requests, by ticket.
 #[derive(Default)]
 pub(super) struct Waiting {
     next: u64,
@@ -28,14 +29,14 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
-    /// The ticket of one that waits.
+    /// Registers a pending request and returns its ticket.
     pub(super) fn waits(&mut self, tell: oneshot::Sender<Told>) -> u64 {
         self.next += 1;
         self.tells.insert(self.next, tell);
         self.next
     }
 
-    /// Answers; what the log is to hold is the caller's.
+    /// Sends the responses in `effects` and returns the log entry, which the caller must append.
     pub(super) fn follows(&mut self, effects: Effects) -> Option<Entry> {
         for (ticket, told) in effects.told {
             if let Some(tell) = self.tells.remove(&ticket) {
@@ -46,32 +47,33 @@ impl Waiting {
     }
 }
 
-/// The memory of a coordinator.
+/// The in-memory state of the group coordinator.
 #[derive(Default)]
 pub(super) struct Office {
     open: bool,
-    /// Whether a task looks after what is due.
+    /// Whether the timer task is running.
     watched: bool,
     rest: Duration,
     plants: Plants,
     groups: BTreeMap<Label, Group>,
     waiting: Waiting,
-    /// Counts the ids that were given to members in this boot.
+    /// The number of member ids generated since boot.
     numbers: u64,
 }
 
 impl Office {
-    /// Nobody coordinates yet. `rest` is how long the first members of a group wait for others.
+    /// Creates an inactive coordinator. `initial_delay` is how long the first members of a group
+    /// wait for others to join.
     pub(super) fn new(rest: Duration, plants: Plants) -> Office {
         Office { rest, plants, ..Office::default() }
     }
 
-    /// Whether this broker coordinates, as far as it knows.
+    /// Whether this broker is acting as the coordinator. The value may be stale.
     pub(super) fn is_open(&self) -> bool {
         self.open
     }
 
-    /// It does from now on. Members of these groups have one session to be heard.
+    /// Becomes the coordinator and loads the `stored` groups, giving each member a full session.
     pub(super) fn open(&mut self, now: Mono, kept: Vec<(Label, Kept)>) {
         if !std::mem::replace(&mut self.open, true) {
             let customs = (self.rest, self.plants);
@@ -82,26 +84,27 @@ impl Office {
         }
     }
 
-    /// It does no longer. Whoever waits is told so, for his ticket goes.
+    /// Stops being the coordinator. Dropping the response channels fails all pending requests.
     pub(super) fn quit(&mut self) {
         self.open = false;
         self.groups.clear();
         self.waiting.tells.clear();
     }
 
-    /// A number that no other member's id has in this boot.
+    /// Returns a number for generating a member id, unique within this boot.
     pub(super) fn number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
     }
 
-    /// Whether somebody has to look after what is due who does not yet; he does from now on.
+    /// Returns true if the timer task is needed but not running, and marks it as running. The
+    /// caller must then spawn it.
     pub(super) fn lacks_watch(&mut self) -> bool {
         !self.groups.is_empty() && !std::mem::replace(&mut self.watched, true)
     }
 
-    /// The group of that name, as `kept` has it if it is not in memory, lets `what` happen. What the log is
-    /// to hold then, and what `what` found.
+    /// Calls `f` on the named group, loading the group with `stored` if it is not in memory.
+    /// Returns the entry to append to the log, if any, and the result of `f`.
     pub(super) fn happens<T>(
         &mut self,
         name: &Label,
@@ -121,7 +124,7 @@ impl Office {
         (log, found)
     }
 
-    /// Who had that ticket listens no more.
+    /// Cancels the pending request `ticket`, whose client is no longer waiting.
     pub(super) fn hang_up(&mut self, now: Mono, group: &Label, ticket: u64) {
         self.waiting.tells.remove(&ticket);
         if let Some(group) = self.groups.get_mut(group) {
@@ -129,9 +132,10 @@ impl Office {
         }
     }
 
-    /// What this memory has of a group does not agree with the log, for this reason: it is begun anew.
+    /// Discards a group whose in-memory state no longer matches the log, and fails its pending
+    /// requests. The group is reloaded on the next request.
     pub(super) fn forget(&mut self, group: &Label, why: Kafka) {
-        // Who asks again after that is told how it is.
+        // `NOT_COORDINATOR` makes clients retry, and the retry sees the reloaded state.
         let why = if why == Kafka::GroupMaxSizeReached { why } else { Kafka::NotCoordinator };
         for ticket in self.groups.remove(group).iter().flat_map(Group::tickets) {
             if let Some(tell) = self.waiting.tells.remove(&ticket) {
@@ -140,8 +144,9 @@ impl Office {
         }
     }
 
-    /// Whose time has come, and when the next one's does; `None` if there is nobody, and nobody looks any
-    /// more. Members could not be heard for `deaf`.
+    /// Returns the groups with expired deadlines, and the next deadline. Returns `None` if there
+    /// are no groups, in which case the timer task must exit. Sessions are first extended by
+    /// `stall`, the time in which no heartbeats could be received.
     pub(super) fn due(&mut self, now: Mono, deaf: Duration) -> Option<(Vec<Label>, Mono)> {
         if self.groups.is_empty() {
             self.watched = false;

@@ -1,12 +1,13 @@
-//! The one thing that a coordinator reads in what consumers say to each other: which topics they read. Kafka
-//! keeps what is read from being forgotten, so it must know. The layout is that of
-//! ConsumerProtocolSubscription: a version, and then, in all of them, a list of topics.
+//! Extracts the subscribed topics from a consumer's protocol metadata, the only part of it that the
+//! coordinator reads. The coordinator needs them because Kafka forbids deleting the offsets of
+//! subscribed topics. The layout is ConsumerProtocolSubscription: a version, followed in every
+//! version by a list of topics.
 //!
-//! What does not look like that names no topics. Left out: everything behind the list.
+//! Malformed metadata yields no topics. Everything after the list is ignored.
 
 use bytes::Buf;
 
-/// The topics of a member.
+/// Returns the topics that a member subscribes to.
 pub(super) fn topics(mut said: &[u8]) -> Vec<String> {
     let mut read = || {
         said.try_get_i16().ok()?;
@@ -16,7 +17,7 @@ pub(super) fn topics(mut said: &[u8]) -> Vec<String> {
             let name = said.split_off(..length)?;
             std::str::from_utf8(name).ok().map(str::to_string)
         };
-        // Each takes two bytes at least.
+        // Each topic takes at least two bytes, which bounds the loop.
         (0..count).map(one).collect::<Option<Vec<String>>>()
     };
     read().unwrap_or_default()
@@ -27,7 +28,7 @@ mod tests {
     use super::topics;
 
     #[test]
-    fn topics_are_read_in_every_version_and_nothing_else_is_taken_for_some() {
+    fn topics_are_parsed_and_malformed_metadata_yields_none() {
         let said = b"\0\x01\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff\0\0\0\0";
         assert_eq!(topics(said), ["a", "bc"]);
         for cut in 0..13 {

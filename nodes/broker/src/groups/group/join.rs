@@ -1,7 +1,7 @@
-//! How members come into a group: for the first time, again for the next generation, or under their own name
-//! after a restart. Who is new and has no name of their own is given an id first, and asks again with it, so
-//! that an answer that gets lost leaves no member behind. Left out: when the generation begins
-//! (`Group::gather`).
+//! JoinGroup: a first join, a rejoin for the next generation, or a static member returning after a
+//! restart. A new dynamic member is first issued an id and must join again with it, so that a lost
+//! response leaves no orphaned member. `Group::try_complete_join` decides when the generation
+//! starts.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use super::super::entry::{Entry, Seat};
 use super::{Effects, Group, Member, Phase, Ticket, Told, Who};
 use crate::coding::Label;
 
-/// The most members of a group, and the most bytes that all of them say of themselves: a generation is one
-/// entry of the log.
+/// The limits on a group's member count and on the total size of its members' protocol metadata. A
+/// generation must fit in one log entry.
 const MAX_MEMBERS: usize = 5_000;
 const MAX_SAID: usize = 16 << 20;
 
 impl Group {
-    /// A member wants to be in the next generation. One without an id gets `new`; if it `asks_first`, it is
-    /// told that, and joins again with it (KIP-394).
+    /// Handles JoinGroup. A member without an id gets `new_id`. If `member_id_required` is set, the
+    /// response only carries that id, and the member must join again with it (KIP-394).
     pub(crate) fn join(
         &mut self,
         now: Mono,
@@ -79,12 +79,13 @@ impl Group {
         Ok(self.takes(now, ticket, seat, is_new))
     }
 
-    /// Takes a member in that may be in it already.
+    /// Adds a new member or updates an existing one.
     fn takes(&mut self, now: Mono, ticket: Ticket, seat: Seat, is_new: bool) -> Effects {
         let mut effects = Effects::default();
         let id = seat.id.clone();
         let same = self.members.get(&id).is_some_and(|m| m.seat.protocols == seat.protocols);
-        // It may have missed the answer; a leader that joins again wants to assign anew.
+        // The member may have missed the previous response. A leader that rejoins a stable group is
+        // requesting a new assignment.
         let missed = match self.phase {
             Phase::Assigning { .. } | Phase::Storing { .. } => same,
             Phase::Stable { .. } => same && id != self.leader,
@@ -111,8 +112,8 @@ impl Group {
         effects
     }
 
-    /// A member that has a name of its own comes back under another id. If nothing else changes, it goes on
-    /// with what it had.
+    /// Replaces a static member that rejoined under a new id. If nothing else changed, it keeps its
+    /// assignment and there is no rebalance.
     fn come_back(&mut self, now: Mono, ticket: Ticket, old: &Label, seat: Seat) -> Effects {
         let mut effects = Effects::default();
         let Some(before) = self.members.remove(old) else { return effects };
@@ -133,7 +134,7 @@ impl Group {
             let group = self.name.clone();
             let generation = self.generation;
             effects.log = Some(Entry::Reseat { group, generation, from: old.clone(), seat });
-            // It hears of its id once the log has it.
+            // The member receives its new id once the entry is in the log.
             if let Some(member) = self.members.get_mut(&id) {
                 member.named = Some(ticket);
             }

@@ -1,6 +1,6 @@
-//! A member as its coordinator knows it: what it said of itself, when it is held for gone, and what it waits
-//! for. Its time runs from the last it said, and stands still while it waits for an answer.
-//! Left out: what follows from that, which is the group's.
+//! The coordinator's state for one member: its metadata, session expiry and pending requests. The
+//! session timeout runs from the member's last request, and is suspended while the member waits for
+//! a response. `Group` acts on expired sessions.
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use super::super::entry::Seat;
 use super::told::Ticket;
 use crate::coding::Label;
 
-/// A member.
+/// A group member's metadata, session and pending requests.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) seat: Seat,
-    /// When it is held for gone, unless it waits or is heard.
+    /// When the session expires, unless the member has a pending request or sends a heartbeat.
     pub(super) ends: Mono,
-    /// It waits for the next generation.
+    /// The JoinGroup request that waits for the next generation.
     pub(super) joins: Option<Ticket>,
-    /// It is in the one that the log is about to have.
+    /// The JoinGroup request that waits for its generation, or the member's new id, to be logged.
     pub(super) named: Option<Ticket>,
-    /// It waits for its part.
+    /// The SyncGroup request that waits for the member's assignment.
     pub(super) syncs: Option<Ticket>,
-    /// It has asked for its part in this generation.
+    /// Whether the member has sent SyncGroup in this generation.
     pub(super) synced: bool,
 }
 

@@ -1,6 +1,5 @@
-//! What a group is asked and what it says: who is answered what, and what the log is to hold. None of it
-//! knows how it travels.
-//! Left out: the questions themselves, which are the methods of `Group`.
+//! The outputs of a group (responses and log entries) and the identity of a requester. These types
+//! are independent of the wire format. The requests themselves are methods of `Group`.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError as Kafka;
@@ -8,40 +7,41 @@ use kafka_protocol::ResponseError as Kafka;
 use super::super::entry::Entry;
 use crate::coding::Label;
 
-/// Who waits for an answer; whoever hands requests in knows whom it names.
+/// Identifies a pending request. The caller of `Group` maps each ticket to its waiter.
 pub(crate) type Ticket = u64;
 
-/// What a member is told.
+/// The response to a JoinGroup or SyncGroup request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Told {
-    /// It is in a generation.
+    /// The member has joined a generation.
     Joined(Joined),
-    /// It is to join again under this id.
+    /// The member must join again with this id.
     Named(Label),
-    /// Its part.
+    /// The member's assignment.
     Given(Bytes),
-    /// Nothing came of it, for this reason.
+    /// The request failed with this error.
     Refused(Kafka),
 }
 
-/// A member's place in a generation.
+/// The result of a successful JoinGroup request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Joined {
     pub(crate) generation: i32,
     pub(crate) protocol: Label,
     pub(crate) leader: Label,
-    /// Its own id.
+    /// The id of the joining member.
     pub(crate) member: Label,
-    /// All members with what each said, for the leader alone.
+    /// Each member's id, instance id and protocol metadata. Empty unless the recipient is the
+    /// leader.
     pub(crate) members: Vec<(Label, Option<Label>, Bytes)>,
 }
 
-/// What follows from what happened.
+/// The responses and log entry produced by an operation on a group.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
-    /// Who is told what.
+    /// The responses to send, each with the ticket of its request.
     pub(crate) told: Vec<(Ticket, Told)>,
-    /// What the log is to hold; `Group::logged` is to be called once it does.
+    /// An entry to append to the log. Call `Group::on_logged` once it is committed.
     pub(crate) log: Option<Entry>,
 }
 
@@ -55,7 +55,7 @@ impl Effects {
     }
 }
 
-/// Who asks: a member, perhaps under a name of its own.
+/// The sender of a request: its member id and, for a static member, its instance id.
 #[derive(Clone, Debug)]
 pub(crate) struct Who {
     pub(crate) id: Label,
