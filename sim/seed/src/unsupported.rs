@@ -1,9 +1,10 @@
-//! What node code cannot use. `madsim::net` and `madsim::fs` would bypass the modelled links and disks: no
-//! partition would cut a connection and no power loss would lose a write, so a PASS would mean nothing.
+//! APIs that node code cannot use. `madsim::net` and `madsim::fs` would bypass the modelled links
+//! and disks. No partition would break a connection and no power loss would lose a write, so a PASS
+//! would mean nothing.
 //!
-//! madsim cannot be built without them. Instead they are replaced with instances that know none of our
-//! nodes, so that their first use panics inside madsim. The panic hook recognises that panic by its
-//! location, and the run ends with an error instead of a verdict.
+//! madsim cannot be built without these modules, so they are replaced with instances that contain
+//! none of our nodes. Their first use then panics inside madsim. The panic hook recognises that
+//! panic by its location, and the run ends with an error instead of a verdict.
 
 use std::panic::Location;
 
@@ -22,16 +23,18 @@ const THREAD: &str = "\
 const RUNTIME: &str = "\
     this part of `tokio::runtime` is not supported in Wavetank, because a node already runs inside \
     a runtime; use `tokio::spawn`";
-/// For `Thread::run` and `Thread::block`.
+/// The message for a call to `Thread::run` or `Thread::block` from a madsim task.
 pub(crate) const HOLD: &str = "\
     calling `Thread::run` or `Thread::block` from a madsim task is not supported in Wavetank; call \
     it from a task started with `Thread::spawn`";
-/// For tasks on the runtime that only exists to seed tokio's random number generator.
+/// The message for a task spawned on the runtime that exists only to seed tokio's random number
+/// generator.
 pub(crate) const TOKIO_SPAWN: &str = "\
     the real `tokio::spawn` is not supported in Wavetank: its task never ran. Depend on `madsim- \
     tokio` instead of `tokio`, or use `Thread::spawn`";
 
-/// The message for a panic that was caused by an unsupported API.
+/// Returns the message for a panic that was caused by an unsupported API, or `None` for other
+/// panics.
 pub(crate) fn explain(location: &Location<'_>, text: &str) -> Option<&'static str> {
     let file = location.file();
     if file.contains("madsim") && file.contains("/src/sim/net/") {
@@ -47,7 +50,7 @@ pub(crate) fn explain(location: &Location<'_>, text: &str) -> Option<&'static st
     }
 }
 
-/// Whether the text of a panic reports an unsupported API, and so is no failure of the node.
+/// Whether a panic message reports an unsupported API. Such a panic is not a failure of the node.
 pub(crate) fn is_reported_by(text: &str) -> bool {
     text.contains(MARKER)
 }

@@ -1,6 +1,8 @@
-//! The closed lists that a run is judged by: verdicts, kinds of failure and exit codes, and what is said in
-//! evidence: violations, excuses, lines of the trace. Everybody below `outcome` who finds something speaks in
-//! these. Left out: how one follows from the other, which is `run`'s and `outcome`'s.
+//! The types that describe a run's result: verdicts, failure classes and exit codes, and the
+//! evidence for them (violations, excuses and trace lines).
+//!
+//! All modules below `outcome` report their findings with these types. The logic that derives a
+//! verdict from the evidence is in `run` and `outcome`.
 
 use host::Weight;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -10,65 +12,68 @@ use crate::Time;
 host::settings! {
     /// The verdict on one run.
     pub enum Verdict {
-        /// Every claim held.
+        /// All checks passed.
         Pass = "pass",
-        /// Some claim did not.
+        /// At least one check failed.
         Fail = "fail",
-        /// Every claim held and every symptom was there.
+        /// All checks passed and every expected symptom appeared.
         Shown = "shown",
-        /// Every claim held and some symptom was missing.
+        /// All checks passed, but an expected symptom did not appear.
         NotShown = "not_shown",
-        /// So little happened that nothing was tested.
+        /// The run did too little to test anything.
         Vacuous = "vacuous",
-        /// A check could not decide.
+        /// A check could not reach a result.
         Unknown = "unknown",
-        /// Two runs of the seed differ; only a sweep, which runs some seeds twice, finds this.
+        /// Two runs of the same seed differed. Only a sweep detects this, because it runs some
+        /// seeds twice.
         Flaky = "flaky",
     }
 
-    /// What kind of failure it is.
+    /// The kind of failure.
     pub enum Class {
-        /// Something bad happened.
+        /// A safety property was violated: something bad happened.
         Safety = "safety",
-        /// Something good did not happen in time.
+        /// A liveness property was violated: something good did not happen in time.
         Liveness = "liveness",
         /// A node panicked.
         Panic = "panic",
-        /// Two runs of one seed differ.
+        /// Two runs of the same seed differed.
         Nondeterminism = "nondeterminism",
-        /// A task wakes itself for ever.
+        /// A task kept waking itself without end.
         Livelock = "livelock",
-        /// Everybody waits for somebody.
+        /// All tasks were blocked, and no pending event could wake them.
         Deadlock = "deadlock",
-        /// The run holds more bytes than it may.
+        /// The run exceeded its memory limit.
         Memory = "memory",
-        /// The run takes more steps, or more wall time, than it may.
+        /// The run exceeded its limit on steps or on wall-clock time.
         Time = "time",
-        /// The process that ran the seed died of it, twice; only a sweep outlives this and tells it.
+        /// The process that ran the seed crashed, twice. Only a sweep survives this and can report
+        /// it.
         Died = "died",
     }
 
-    /// Why a line of the plan did nothing.
+    /// The reason why a planned fault had no effect.
     pub enum Why {
-        /// The load, or the run, ended before it was due.
+        /// The load phase or the run ended before the fault was due.
         Late = "late",
-        /// The event that it waited for did not come, or not often enough.
+        /// The fault's trigger event did not occur, or did not occur often enough.
         NoEvent = "no_event",
-        /// It was due when the run had left its seed's draws, or had not yet.
+        /// The run branched from its seed, and the fault was due on the wrong side of the branch
+        /// point.
         Branched = "branched",
-        /// Nobody was as its selector says.
+        /// No host matched the fault's selector.
         Nobody = "nobody",
-        /// `[tolerates]` spared its hosts.
+        /// The fault's hosts were skipped to stay within `[tolerates]`.
         Spared = "spared",
-        /// Its hosts were down when it acted.
+        /// The fault's hosts were down when it fired.
         Down = "down",
-        /// It acted, and nothing happened that it could have changed.
+        /// The fault fired, but nothing happened that it could affect.
         Unmet = "unmet",
     }
 }
 
 impl Verdict {
-    /// The exit code that it stands for, with the class of a failure.
+    /// Returns the process exit code for this verdict. For `Fail`, the code depends on `class`.
     pub fn exit_code(self, class: Option<Class>) -> i32 {
         match (self, class.unwrap_or(Class::Safety)) {
             (Verdict::Pass | Verdict::Shown, _) => exit::OK,
@@ -85,7 +90,7 @@ impl Verdict {
     }
 }
 
-/// In JSON they are their words.
+/// Implements `Serialize` and `Deserialize` for enums that appear in JSON as their keywords.
 macro_rules! written_as_words {
     ($($kind:ident)+) => {
         $(impl Serialize for $kind {
@@ -98,7 +103,7 @@ macro_rules! written_as_words {
             fn deserialize<D: Deserializer<'de>>(from: D) -> Result<$kind, D::Error> {
                 let word = String::deserialize(from)?;
                 let known = $kind::ALL.iter().copied().find(|known| known.word() == word);
-                known.ok_or_else(|| de::Error::custom(format!("unknown word `{word}`")))
+                known.ok_or_else(|| de::Error::custom(format!("unknown keyword `{word}`")))
             }
         })+
     };
@@ -107,7 +112,7 @@ written_as_words!(Verdict Class Why);
 
 /// Exit codes of the program.
 pub mod exit {
-    /// Pass or shown.
+    /// The verdict is `pass` or `shown`.
     pub const OK: i32 = 0;
     /// A safety violation.
     pub const SAFETY: i32 = 1;
@@ -115,65 +120,66 @@ pub mod exit {
     pub const LIVENESS: i32 = 2;
     /// A node panicked.
     pub const PANIC: i32 = 3;
-    /// Two runs of one seed differ.
+    /// Two runs of the same seed differed.
     pub const NONDETERMINISM: i32 = 4;
-    /// Not shown, a `sometimes` never reached, or no fault with an effect in any seed.
+    /// The verdict is `not_shown`, a `sometimes` check was never satisfied, or no fault had an
+    /// effect in any seed.
     pub const NOT_SHOWN: i32 = 5;
-    /// Unknown or vacuous.
+    /// The verdict is `unknown` or `vacuous`.
     pub const VACUOUS: i32 = 6;
     /// Livelock or deadlock.
     pub const STUCK: i32 = 7;
-    /// Memory or time limit, or a worker that died.
+    /// A memory or time limit was exceeded, or a worker process crashed.
     pub const LIMIT: i32 = 8;
-    /// Wrong usage.
+    /// The command line is invalid.
     pub const USAGE: i32 = 64;
-    /// A bad input file.
+    /// An input file is invalid.
     pub const DATA: i32 = 65;
-    /// Input or output failed.
+    /// An I/O operation failed.
     pub const IO: i32 = 74;
-    /// Interrupted.
+    /// The program was interrupted.
     pub const INTERRUPTED: i32 = 130;
 }
 
-/// A violated claim.
+/// A violation of an invariant or property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
-    /// The check's word, or `kernel` for the machinery's own verdicts.
+    /// The name of the check, or `kernel` for a failure that the engine itself detected.
     pub check: String,
     /// Virtual time in nanoseconds.
     pub at_ns: Time,
-    /// Names of the hosts concerned.
+    /// The names of the hosts involved.
     pub hosts: Vec<String>,
-    /// One sentence.
+    /// A one-sentence description of the violation.
     pub text: String,
 }
 
-/// Something that a check let pass although it is not as promised, for faults account for it.
+/// An anomaly that a check did not report as a violation, because injected faults explain it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Excuse {
-    /// The check's word.
+    /// The name of the check.
     pub check: String,
-    /// In how many cases.
+    /// The number of excused cases.
     pub count: u64,
-    /// One sentence.
+    /// A one-sentence description of the anomaly.
     pub text: String,
 }
 
-/// A line of the trace.
+/// One event in the trace of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
     /// Virtual time in nanoseconds.
     pub at: Time,
     /// The host's name.
     pub host: String,
-    /// The subsystem that speaks.
+    /// The subsystem that emitted the event.
     pub source: &'static str,
-    /// The event's word.
+    /// The event's name.
     pub word: &'static str,
-    /// What it says.
+    /// The event's human-readable text.
     pub text: String,
-    /// How much it matters.
+    /// The event's importance.
     pub weight: Weight,
-    /// One mark for every node, after the event.
+    /// One character per node, showing the node's role after the event.
     pub marks: Vec<char>,
 }

@@ -1,6 +1,8 @@
-//! Loads: who asks for what. A workload is an async function of one client; it knows the node's client
-//! library and nothing of the faults. What it asks and what it is told it records through its own host.
-//! What a run's load remembers dies with the run: a workload makes a new load for each.
+//! Workloads: the requests that clients send to the cluster.
+//!
+//! A workload runs an async function for each client. It uses the node's client library and is
+//! independent of the faults. Each client records its requests and responses as events on its own
+//! host. A [`Workload`] creates a new [`Load`] for each run, so no state carries over between runs.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -18,19 +20,20 @@ pub use crate::world::{Urge, Urges};
 /// A boxed future of a client.
 pub type ClientFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A load as a scenario describes it.
+/// A workload as configured in a scenario.
 pub trait Workload: Send + Sync {
-    /// How many clients it has; each gets a host of its own.
+    /// The number of clients. Each client runs on a separate host.
     fn clients(&self) -> u64;
-    /// The load of one run; what it remembers ends with the run.
+    /// Creates the workload's state for one run.
     fn start(&self) -> Arc<dyn Load>;
-    /// Whether it runs to its end before the others, the faults and the measures begin.
+    /// Whether this workload runs to completion before the other workloads, the faults and the
+    /// metrics start.
     fn comes_before(&self) -> bool {
         false
     }
 }
 
-/// A workload of which a scenario says `before`.
+/// Wraps a workload that the scenario marks with `before`.
 pub(crate) struct Before(pub Arc<dyn Workload>);
 
 impl Workload for Before {
@@ -47,7 +50,8 @@ impl Workload for Before {
     }
 }
 
-/// A node's host as a parameter: `n3` is 3, and nothing is 0. A scenario refuses one that it does not have.
+/// A setting that names a node's host: `n3` is 3, and the empty string is 0. A scenario is rejected
+/// if it names a host that is not in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Named(pub u64);
 
@@ -57,7 +61,9 @@ impl Setting for Named {
     fn parse(text: &str, _: &'static str) -> Result<Named, String> {
         let number = text.trim().strip_prefix('n').and_then(|n| n.parse().ok()).filter(|n| *n > 0);
         let number = number.or(text.is_empty().then_some(0));
-        number.map(Named).ok_or_else(|| format!("`{text}` is no host; write for example n3"))
+        number
+            .map(Named)
+            .ok_or_else(|| format!("`{text}` is not a host name; use a name such as n3"))
     }
 
     fn show(&self) -> String {
@@ -65,42 +71,43 @@ impl Setting for Named {
     }
 }
 
-/// The load of one run.
+/// The state of a workload during one run.
 pub trait Load: Send + Sync {
-    /// One client's load; ends when it has asked for all it wants.
+    /// Runs one client. The future completes when the client has made all its requests.
     fn load(self: Arc<Self>, client: Client) -> ClientFuture;
-    /// One client's reading back after the blackout of what it was promised.
+    /// Reads back one client's acknowledged writes after the final fault.
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture;
-    /// How long a client retries reading back. The run waits this long in addition to `settle`.
+    /// How long a client retries the read-back. The run waits this long in addition to `settle`.
     fn read_back_timeout(&self) -> Duration {
         Duration::ZERO
     }
-    /// Why this load tested nothing, if that is so: "the group `billing` read no record of `orders`".
-    /// Asked after the run; an answer makes the run `vacuous`.
+    /// Returns the reason why this workload tested nothing, such as "the group `billing` read no
+    /// record of `orders`". Called after the run. `Some` makes the run `vacuous`.
     fn untested(&self) -> Option<String> {
         None
     }
 }
 
-/// One client: its machine, its number, and the cluster it talks to.
+/// One client of a workload: its host, its number, and the cluster that it connects to.
 #[derive(Clone)]
 pub struct Client {
-    /// The client's own machine.
+    /// The host that the client runs on.
     pub host: Host,
-    /// Counted from 0 within the run.
+    /// The client's number among all clients of the run, starting at 0.
     pub number: u64,
-    /// Counted from 0 within the workload.
+    /// The client's number within its workload, starting at 0.
     pub index: u64,
-    /// The cluster.
+    /// The nodes of the cluster.
     pub members: Members,
-    /// Operations that the plan leaves out.
+    /// The operations that the plan skips.
     pub(crate) mask: Arc<Mask>,
     pub(crate) shared: Shared,
-    /// Among the run's hosts.
+    /// The index of the client's host among all hosts of the run.
     pub(crate) at: usize,
 }
 
-/// Lets [`Load::untested`] distinguish a load that faults starved from one that could never make progress.
+/// Lets [`Load::untested`] distinguish a workload that faults starved from one that could never
+/// make progress.
 #[derive(Clone, Copy)]
 pub struct RunProbe(Shared);
 
@@ -117,26 +124,29 @@ impl RunProbe {
 }
 
 impl Client {
-    /// A client on a real machine, of the only workload there is. No plan leaves anything out and no fault
-    /// urges it; a load that waits for an [`event`](Client::event) of others cannot run there.
+    /// Creates a client for a real host, where only one workload runs. It skips no operations and
+    /// gets no retry hints. A workload that waits for another host's [`event`](Client::event)
+    /// cannot run on a real host.
     pub fn real(host: Host, members: Members, number: u64) -> Client {
         let mask = Arc::default();
         let shared = Shared::empty();
         Client { host, number, index: number, members, mask, shared, at: 0 }
     }
 
-    /// Whether the plan leaves this operation out (an artifact that was shrunk).
+    /// Whether the plan skips operation `op`, as the plan of a shrunk artifact may.
     pub fn skips(&self, op: u64) -> bool {
         self.mask.skips(self.number, op)
     }
 
-    /// To what faults urge this client now. To ask is to follow: it is an effect of the latest of them.
+    /// Returns the retry behaviour that active faults currently request from this client. The
+    /// caller is expected to apply it, so the call counts as an effect of the most recent of these
+    /// faults.
     pub fn urges(&self) -> Urges {
         let Some(mut world) = self.shared.world_if_any() else { return Urges::default() };
         world.env.faults.follow_urges(self.at)
     }
 
-    /// A handle for [`Load::untested`]. What a client does must not depend on it.
+    /// Returns a handle for use in [`Load::untested`]. A client's behaviour must not depend on it.
     pub fn probe(&self) -> RunProbe {
         RunProbe(self.shared)
     }
@@ -148,43 +158,45 @@ impl Client {
         }
     }
 
-    /// Completes with the next event, from now on, that has one of these words. A client that is on no
-    /// node's side of a connection can wait so for what nodes and their machines record.
+    /// Completes at the next event whose name is in `names`. This lets a client wait for events of
+    /// nodes and their hosts without being connected to them.
     pub fn event(&self, words: &'static [&'static str]) -> impl Future<Output = ()> + Send + use<> {
         let shared = self.shared;
         let place = shared.history().awaited.begin(words);
         std::future::poll_fn(move |cx| shared.history().awaited.poll(place, cx))
     }
 
-    /// Records a request.
+    /// Records the start of an operation.
     pub fn invoked(&self, op: u64, kind: &'static str, key: &str, value: u64) {
         let key = key.to_string();
         self.host.emit(ClientEvent::Invoked { client: self.number, op, kind, key, value });
     }
 
-    /// Records which version an operation wants its key to have. Comes right after its request.
+    /// Records the version that an operation expects its key to have. Call it right after
+    /// [`Client::invoked`].
     pub fn expects(&self, op: u64, version: u64) {
         self.host.emit(ClientEvent::Expects { client: self.number, op, version });
     }
 
-    /// Records an outcome.
+    /// Records the result of an operation.
     pub fn returned(&self, op: u64, end: OpEnd, version: u64, value: u64) {
         self.host.emit(ClientEvent::Returned { client: self.number, op, end, version, value });
     }
 
-    /// Records what an operation found at a key: (version, value). Comes before its outcome.
+    /// Records the (version, value) that an operation read from a key. Call it before
+    /// [`Client::returned`].
     pub fn read(&self, op: u64, key: &str, found: Option<(u64, u64)>) {
         let key = key.to_string();
         self.host.emit(ClientEvent::Read { client: self.number, op, key, found });
     }
 
-    /// Records what a key reads as after the blackout: (version, value).
+    /// Records the (version, value) read from a key after the final fault.
     pub fn read_back(&self, key: &str, found: Option<(u64, u64)>) {
         let key = key.to_string();
         self.host.emit(ClientEvent::ReadBack { client: self.number, key, found });
     }
 
-    /// Records that a key could not be read after the blackout.
+    /// Records that a key could not be read after the final fault.
     pub fn read_back_failed(&self, key: &str) {
         let key = key.to_string();
         self.host.emit(ClientEvent::ReadBackFailed { client: self.number, key });

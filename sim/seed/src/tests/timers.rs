@@ -1,4 +1,4 @@
-//! Timers, and threads that are woken, are as late as their profile says.
+//! Tests that timer lateness and thread wake-up latency follow the profile.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use host::Host;
 
 use super::{Told, told};
 
-/// By how many whole milliseconds each of 30 sleeps of 10 ms was too long.
+/// Returns how late each of 30 sleeps of 10 ms ended, in whole milliseconds.
 fn late_ms(constants: &str) -> Vec<u128> {
     let node = |host: Host, told: Told<u128>| async move {
         let clock = host.clock();
@@ -21,7 +21,7 @@ fn late_ms(constants: &str) -> Vec<u128> {
 }
 
 #[test]
-fn each_timer_draws_its_lateness_from_the_profile() {
+fn timer_lateness_is_sampled_from_the_profile() {
     assert_eq!(late_ms(""), [0; 30]);
     let late = "[timer_lateness]\nvalue = \"2100us..4900us\"\nabout = \"a\"\norigin = \
                 \"o\"\nfitted_on = []\n";
@@ -33,7 +33,7 @@ fn each_timer_draws_its_lateness_from_the_profile() {
 }
 
 #[test]
-fn only_another_thread_has_to_wake() {
+fn wake_up_latency_applies_only_to_other_threads() {
     let node = |host: Host, told: Told<u128>| async move {
         for thread in ["main", "other"] {
             let due = host.clock().now() + Duration::from_millis(10);

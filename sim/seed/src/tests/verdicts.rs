@@ -1,4 +1,4 @@
-//! Every verdict that the machinery itself can give, and that a seed is one run.
+//! Tests for each verdict that the engine itself can give, and for the determinism of a seed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -18,7 +18,7 @@ const LOAD: &str = "duration = \"5s\"\nsettle = \"1s\"\n[cluster]\nnode = \"subj
                     [[workload]]\nkind = \"waits\"\n";
 
 #[test]
-fn a_task_that_wakes_itself_is_a_livelock() {
+fn self_waking_task_is_a_livelock() {
     let node = |host: host::Host, _| async move {
         let thread = host.thread("main");
         host.thread("spin").spawn("spinner", async move {
@@ -35,7 +35,7 @@ fn a_task_that_wakes_itself_is_a_livelock() {
 }
 
 #[test]
-fn waiting_for_ever_is_a_deadlock_and_names_the_waiters() {
+fn deadlock_names_the_blocked_tasks() {
     let node = |host: host::Host, _| async move {
         let listener = host.net().listen(&format!("{}:1", host.name()).as_str().into()).await?;
         listener.accept().await.map(drop)
@@ -43,17 +43,17 @@ fn waiting_for_ever_is_a_deadlock_and_names_the_waiters() {
     let outcome = outcome(registry(node), LOAD, 0);
     assert_eq!(outcome.class, Some(Class::Deadlock), "{:?}", outcome.violations);
     let text = &outcome.violations[0].text;
-    assert!(text.contains("n2/main waits for somebody to connect"), "{text}");
+    assert!(text.contains("n2/main waits for an incoming connection"), "{text}");
 }
 
 #[test]
-fn who_sleeps_for_moments_waits_for_something() {
+fn many_short_sleeps_all_complete() {
     let slept = Arc::new(AtomicU64::new(0));
     let count = slept.clone();
     let registry = leak(registry(move |host: host::Host, _| {
         let count = count.clone();
         async move {
-            // Until clients are there.
+            // Wait until the clients have started.
             host.clock().sleep(Duration::from_secs(2)).await;
             for n in 0..1_000 {
                 host.clock().sleep(Duration::from_nanos(5_000 + n * 37 % 10_000)).await;
@@ -70,7 +70,7 @@ fn who_sleeps_for_moments_waits_for_something() {
 }
 
 #[test]
-fn a_panic_is_that_nodes_verdict_also_in_drop() {
+fn node_panic_fails_the_run_even_if_drop_panics() {
     struct Grenade;
     impl Drop for Grenade {
         fn drop(&mut self) {
@@ -78,7 +78,7 @@ fn a_panic_is_that_nodes_verdict_also_in_drop() {
         }
     }
     let node = |host: host::Host, _| async move {
-        // A second panic while the first unwinds would abort, as it does in every Rust program.
+        // Not on n2: a second panic during unwinding would abort the process.
         let _grenade = (host.name() != "n2").then(|| Grenade);
         host.clock().sleep(Duration::from_secs(2)).await;
         assert!(host.name() != "n2", "n2 has had enough");
@@ -90,7 +90,7 @@ fn a_panic_is_that_nodes_verdict_also_in_drop() {
 }
 
 #[test]
-fn bytes_are_bounded() {
+fn memory_limit_fails_the_run() {
     let node = |host: host::Host, _| async move {
         let file = host.disk().open("f", OpenMode::Fresh).await?;
         loop {
@@ -103,7 +103,7 @@ fn bytes_are_bounded() {
 }
 
 #[test]
-fn polls_are_bounded() {
+fn poll_limit_fails_the_run() {
     let node = |host: host::Host, _| async move {
         loop {
             host.clock().sleep(Duration::from_micros(10)).await;
@@ -122,7 +122,7 @@ fn a_run_without_acknowledgements_is_vacuous() {
     assert_eq!((outcome.verdict, outcome.exit_code()), (Verdict::Vacuous, 6));
 }
 
-/// A registry whose only node sleeps, with these checks.
+/// Returns a registry with the given checks and one node that does nothing.
 fn checked(checks: &[(&'static str, Property, MakeCheck)]) -> Registry {
     let word = |(word, claim, make): &(&'static str, Property, MakeCheck)| CheckWord {
         word,
@@ -135,7 +135,7 @@ fn checked(checks: &[(&'static str, Property, MakeCheck)]) -> Registry {
 }
 
 #[test]
-fn what_a_check_cannot_decide_is_unknown_and_no_failure() {
+fn undecided_check_gives_unknown_not_fail() {
     let registry = leak(checked(&[("doubts", Property::Always, |_| {
         Ok(Box::new(Says { undecided: "there is too much of it", ..Says::default() }))
     })]));
@@ -150,15 +150,15 @@ fn what_a_check_cannot_decide_is_unknown_and_no_failure() {
     assert_eq!((outcome.verdict, outcome.exit_code()), (Verdict::Pass, 0));
 }
 
-/// What a check finds when reading back begins.
+/// Computes a check's result at the start of the read-back phase.
 type Finds = fn(&View<'_>) -> Result<(), Finding>;
 
-/// A check that says what it was made to say; by default nothing is wrong.
+/// A check with preset results. By default it passes.
 #[derive(Default)]
 struct Says {
-    /// Reads back what was promised.
+    /// If set, the check uses the read-back phase and returns this function's result.
     reads: Option<Finds>,
-    /// Never comes to stand.
+    /// The check's liveness condition never holds.
     late: bool,
     is_back: Option<bool>,
     undecided: &'static str,
@@ -192,16 +192,17 @@ impl Check for Says {
     }
 }
 
-/// Is late for good, and may know whether the cluster is back.
+/// Returns a check whose liveness condition never holds. `recovered` is the check's report on
+/// whether the cluster has recovered.
 fn late(is_back: Option<bool>) -> Says {
     Says { late: true, is_back, ..Says::default() }
 }
 
-/// What was promised is gone, and something else was late before.
+/// A liveness check that fails first, and a safety check that then finds acknowledged data lost.
 const PROMISES: [(&str, Property, MakeCheck); 2] = [
     ("kept", Property::Always, |_| {
         let gone = |view: &View<'_>| {
-            assert!(view.overdue(), "something was late before");
+            assert!(view.overdue(), "the liveness check should have failed first");
             Err(Finding::at(0, "it is gone"))
         };
         Ok(Box::new(Says { reads: Some(gone), ..Says::default() }))
@@ -210,7 +211,7 @@ const PROMISES: [(&str, Property, MakeCheck); 2] = [
 ];
 
 #[test]
-fn what_is_lost_weighs_more_than_what_is_late() {
+fn safety_violation_outranks_liveness_violation() {
     let text = LOAD.replace("waits", "idle") + "[check]\neventually = [\"soon\"]\n";
     let both = text.clone() + "always = [\"kept\"]\n";
     let registry = leak(checked(&PROMISES));
@@ -223,16 +224,20 @@ fn what_is_lost_weighs_more_than_what_is_late() {
     let lost = run_of(&both);
     assert_eq!((lost.class, lost.exit_code()), (Some(Class::Safety), 1));
     let found: Vec<&str> = lost.violations.iter().map(|v| v.check.as_str()).collect();
-    assert_eq!(found, ["kept", "soon"], "what decides comes first, and each is said once");
+    assert_eq!(
+        found,
+        ["kept", "soon"],
+        "the deciding violation should come first, and each should appear once"
+    );
     assert!(lost.violations[0].at_ns > lost.violations[1].at_ns);
     assert_eq!((late.watched, lost.watched), (1, 2));
 }
 
 #[test]
-fn what_was_late_hides_no_loss_from_a_cluster_that_is_back() {
+fn liveness_violation_does_not_hide_data_loss_after_recovery() {
     let registry = leak(checked(&[
         ("kept", Property::Always, |_| {
-            // What cannot be read back is a loss, unless the cluster is not back.
+            // Unreadable data counts as lost only if the cluster has recovered.
             let lost = |view: &View<'_>| match view.overdue() {
                 true => Ok(()),
                 false => Err(Finding::at(0, "it cannot be read")),
@@ -251,16 +256,20 @@ fn what_was_late_hides_no_loss_from_a_cluster_that_is_back() {
         assert!(outcome.violations.iter().any(|v| v.check == late), "{:?}", outcome.violations);
         outcome.class
     };
-    assert_eq!(class("back", false), Some(Class::Safety), "it was late, and that is over");
+    assert_eq!(class("back", false), Some(Class::Safety), "the cluster recovered, although late");
     assert_eq!(class("back", true), Some(Class::Safety));
-    assert_eq!(class("soon", true), Some(Class::Safety), "what is expected excuses nothing");
+    assert_eq!(
+        class("soon", true),
+        Some(Class::Safety),
+        "an expected symptom should not excuse data loss"
+    );
     assert_eq!(class("soon", false), Some(Class::Liveness));
     assert_eq!(class("away", false), Some(Class::Liveness));
-    assert_eq!(class("away", true), None, "that it does not come back is expected");
+    assert_eq!(class("away", true), None, "the failure to recover is an expected symptom");
 }
 
 #[test]
-fn a_scenario_that_asks_for_nothing_has_what_its_node_promises() {
+fn scenario_without_checks_uses_the_nodes_default_checks() {
     let registry = checked(&PROMISES);
     let nodes = registry.nodes.into_iter().map(|node| node.promising(&["soon", "kept"])).collect();
     let registry = leak(Registry { nodes, ..registry });
@@ -278,8 +287,8 @@ fn a_scenario_that_asks_for_nothing_has_what_its_node_promises() {
 }
 
 #[test]
-fn a_check_is_asked_about_what_it_hears_of_and_nothing_else() {
-    /// Counts what it hears.
+fn check_receives_only_the_events_it_subscribes_to() {
+    /// Counts the events that it receives.
     struct Ear(Hears, u64);
     impl Check for Ear {
         fn hears(&self) -> Hears {
@@ -313,19 +322,23 @@ fn a_check_is_asked_about_what_it_hears_of_and_nothing_else() {
     let outcome = outcome(Registry { nodes, ..registry }, &text, 0);
     let counts: Vec<u64> = outcome.sometimes.iter().map(|(_, count)| *count).collect();
     let [all, kernels, nothing] = counts[..] else { panic!("{counts:?}") };
-    assert!(kernels > 3, "three hosts boot and phases begin: {kernels}");
-    assert_eq!((all - kernels, nothing), (5, 0), "each node says one thing, the client two");
+    assert!(kernels > 3, "expected three boots and the phase events, got {kernels}");
+    assert_eq!(
+        (all - kernels, nothing),
+        (5, 0),
+        "each node emits one event and the client emits two"
+    );
 }
 
 host::events! {
-    /// What a node says.
+    /// Events of the test node.
     pub enum Said: "subject" {
-        /// It says it once.
+        /// Emitted once by each node.
         Once = "said" => Detail, "said";
     }
 }
 
-/// A node that uses everything, so that its digest depends on everything.
+/// A node that uses the network, disk, CPU and clock, so that all of them affect the digest.
 async fn busy(host: host::Host, members: host::Members) -> std::io::Result<()> {
     let me = members.get(members.me).expect("a member").clone();
     let listener = host.net().listen(&me.peer_addr).await?;
@@ -359,7 +372,7 @@ async fn busy(host: host::Host, members: host::Members) -> std::io::Result<()> {
 }
 
 #[test]
-fn a_seed_is_one_run_wherever_it_is_run() {
+fn seed_gives_the_same_digest_on_any_thread() {
     let registry = leak(registry(busy));
     let scenario = scenario(registry, LOAD);
     let digest = |seed, weave, perturbed| {
@@ -374,7 +387,7 @@ fn a_seed_is_one_run_wherever_it_is_run() {
     assert_eq!(digest(7, 0, false), first);
     let perturbed = digest(7, 0, true);
     assert_eq!(perturbed.0, first.0);
-    assert_ne!(perturbed.1, first.1, "the perturbation reaches the hash keys");
+    assert_ne!(perturbed.1, first.1, "the perturbation should change the hash keys");
     let parallel: Vec<_> = std::thread::scope(|scope| {
         let runs: Vec<_> = (0..4).map(|_| scope.spawn(|| digest(7, 0, false))).collect();
         runs.into_iter().map(|r| r.join().unwrap()).collect()
@@ -382,11 +395,12 @@ fn a_seed_is_one_run_wherever_it_is_run() {
     assert!(parallel.iter().all(|p| *p == first));
 }
 
-/// A load that goes on after the heal ends at the end of the recovery, or when its clients are done.
+/// A workload that continues after the heal stops when `recovery` has elapsed or its clients
+/// finish.
 #[test]
-fn load_goes_on_for_the_recovery_and_no_longer() {
+fn workload_continues_only_for_the_recovery_period() {
     let phases = |load: &str, recovery: &str| {
-        // Somebody has to have something to do, or the run is a deadlock.
+        // Keep a timer pending, or the run would end as a deadlock.
         let node = |host: host::Host, _| async move {
             loop {
                 host.clock().sleep(Duration::from_millis(100)).await;
@@ -405,5 +419,8 @@ fn load_goes_on_for_the_recovery_and_no_longer() {
     assert_eq!(with.iter().map(|p| p.0).collect::<Vec<_>>(), ["load", "heal", "settle"]);
     assert_eq!((with[1].1, with[2].1 - with[1].1), (without[1].1, 700));
     let done = phases("idle", "recovery = \"700ms\"\n");
-    assert_eq!(done[2].1, done[1].1, "clients that are done have nothing to go on with");
+    assert_eq!(
+        done[2].1, done[1].1,
+        "the recovery period should end as soon as the clients are done"
+    );
 }

@@ -1,5 +1,6 @@
-//! Lanes of a device, and further devices of a host: a sync there waits for nothing of the first device, ends
-//! with its boot, and names do not move between them.
+//! Tests for device lanes and for a host's additional devices. An fsync on an additional device
+//! does not wait for the first device and ends with its boot. Files cannot be renamed across
+//! devices.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use host::{Class, File, Host, OpenMode};
 
 use super::{act, reboot, told};
 
-/// One host for so long, and its seed.
+/// The run's duration, host count, seed and profile constants.
 const RUN: (&str, u64, u64, &str) = ("20s", 1, 0, "");
 const WAL: Class = Class("wal");
 const BYTES: usize = 20_000_000;
@@ -19,15 +20,15 @@ async fn written(host: &Host, name: &str, bytes: usize) -> std::io::Result<File>
     Ok(file)
 }
 
-/// How long syncs of two files of so many bytes take that begin at the same moment, on a machine with these
-/// constants.
+/// Returns the total time of two concurrent fsyncs, on files of `bytes` bytes each, with the given
+/// profile constants.
 fn both([first, second]: [&'static str; 2], bytes: usize, constants: &str) -> Duration {
     let spent = told((RUN.0, RUN.1, RUN.2, constants), move |host: Host, told| async move {
         let files = [written(&host, first, bytes).await?, written(&host, second, bytes).await?];
         let begun = host.clock().now();
         let syncs = files.map(|file| {
             host.thread("main").spawn("sync", async move {
-                file.sync(WAL).await.expect("nothing goes wrong");
+                file.sync(WAL).await.expect("fsync should succeed");
             })
         });
         for sync in syncs {
@@ -40,7 +41,7 @@ fn both([first, second]: [&'static str; 2], bytes: usize, constants: &str) -> Du
 }
 
 #[test]
-fn files_on_different_lanes_are_synced_side_by_side() {
+fn files_on_different_lanes_are_fsynced_concurrently() {
     let constant = |name: &str, value: &str| {
         format!("[{name}]\nvalue = \"{value}\"\nabout = \"a\"\norigin = \"o\"\nfitted_on = []\n")
     };
@@ -60,11 +61,11 @@ fn devices_do_not_wait_for_each_other() {
     let own = both(["wal", "volumes/index/segment"], BYTES, "");
     let third = both(["volumes/index/segment", "volumes/index/other"], BYTES, "");
     assert!(own < same.mul_f64(0.6), "{own:?} on two devices, {same:?} on one");
-    assert!(third > same.mul_f64(0.8), "{third:?} on one further device, {same:?} on the first");
+    assert!(third > same.mul_f64(0.8), "{third:?} on one additional device, {same:?} on the first");
 }
 
 #[test]
-fn a_sync_of_a_further_device_ends_with_its_boot() {
+fn fsync_on_an_additional_device_ends_with_its_boot() {
     let boots = told(RUN, |host: Host, told| async move {
         let names = host.disk().list("volumes/").await?;
         told.lock().unwrap().push(names.len());
@@ -85,7 +86,7 @@ fn a_sync_of_a_further_device_ends_with_its_boot() {
 }
 
 #[test]
-fn names_stay_on_their_device() {
+fn rename_across_devices_fails() {
     let kinds = told(RUN, |host: Host, told| async move {
         let disk = host.disk();
         drop(disk.open("volumes/a/x", OpenMode::Fresh).await?);

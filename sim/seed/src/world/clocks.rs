@@ -1,10 +1,11 @@
 //! Clocks: the monotonic and wall clock of each host, its timers, and the faults on them.
 //!
-//! Drifts add up, and so do steps. Of resolutions and timer delays the worst counts. A stopped clock runs
-//! again when the last fault that stopped it ends.
+//! When faults overlap, drifts add up, and so do steps. For resolutions and timer delays, the
+//! largest value applies. A stopped clock restarts when the last fault that stopped it ends.
 //!
-//! A coarse clock shows only multiples of its resolution, and timers expire on that grid, so a node that has
-//! slept until a deadline finds that its clock shows it. The clock never goes back.
+//! A coarse clock returns only multiples of its resolution, and timers expire on those multiples.
+//! So a node that sleeps until a deadline reads at least that deadline when it wakes. The clock
+//! never goes backwards.
 
 use std::ops::{Index, IndexMut};
 
@@ -35,12 +36,13 @@ impl Clocks {
         Clocks { hosts, wall_base_ns }
     }
 
-    /// By how much the host's wall clock is ahead of true time.
+    /// Returns how far the host's wall clock is ahead of true time.
     pub(super) fn wall_error_ns(&self, now: Time, host: usize) -> i64 {
         self.hosts[host].model.wall(now).0 as i64 - (self.wall_base_ns + now) as i64
     }
 
-    /// Completes a sleep, unless it is over already or its clock has been slowed since the timer was set.
+    /// Completes a sleep, unless it has ended already or its clock has been slowed since the timer
+    /// was set.
     pub(super) fn on_timer(&self, env: &mut Env, ticket: Ticket) {
         let Some((host, until)) = env.scheduler.sleeper(ticket) else { return };
         if !self.hosts[host].has_expired(env.now(), until) {
@@ -79,15 +81,15 @@ pub(crate) struct Clock {
     /// Steps of the wall clock.
     steps_ns: Overlaps<i64>,
     stops: Overlaps<()>,
-    /// The machine is suspended: its timers stop, and its clocks go on.
+    /// Faults that suspend the host. Its timers stop while its clocks keep running.
     suspends: Overlaps<()>,
     resolutions_ns: Overlaps<u64>,
-    /// What the monotonic clock showed when it became coarse.
+    /// The monotonic clock's reading when it became coarse. Later readings are never lower.
     floor: Mono,
     /// Upper bounds of the delay that faults add to timers.
     timer_delays_ns: Overlaps<u64>,
     delay_jitter: Weather,
-    /// For the lateness that the profile gives every timer.
+    /// Samples the lateness that the profile adds to every timer.
     lateness_jitter: Weather,
 }
 
@@ -103,7 +105,7 @@ impl Clock {
         Clock { host, own_drift_ppm: model.drift_ppm(), model, ..Clock::default() }
     }
 
-    /// The clocks at full resolution. Reading these counts no effect.
+    /// The clocks at full resolution. Reading them does not count as a fault's effect.
     pub fn model(&self) -> &HostClock {
         &self.model
     }
@@ -115,7 +117,7 @@ impl Clock {
         self.round_down(self.model.mono(env.now()))
     }
 
-    /// The monotonic clock without the time that the machine was suspended, as the node reads it.
+    /// The monotonic clock as the node reads it, excluding the time that the host was suspended.
     pub fn read_awake(&self, env: &mut Env) -> Mono {
         let mono = self.read_mono(env);
         self.to_awake(env.now(), mono)
@@ -130,12 +132,13 @@ impl Clock {
         Wall(self.model.wall(env.now()).0 / resolution * resolution)
     }
 
-    /// The virtual time at which the node first reads `mono` or more, if the clock keeps its present rate.
+    /// Returns the virtual time at which the node first reads `mono` or more, if the clock keeps
+    /// its current rate.
     pub fn true_time(&self, mono: Mono) -> Time {
         self.model.true_time(self.round_up(mono))
     }
 
-    /// A request that completes when the monotonic clock shows `until`.
+    /// Submits a request that completes when the monotonic clock reaches `until`.
     pub fn submit_sleep(&mut self, env: &mut Env, until: Mono) -> Ticket {
         let now = env.now();
         let until = self.to_awake(now, until);
@@ -146,7 +149,8 @@ impl Clock {
         ticket
     }
 
-    /// When a timer that expires at `at` is delivered. A machine that is always on time samples nothing.
+    /// Returns the delivery time of a timer that expires at `at`. Takes no random sample if neither
+    /// the profile nor a fault delays timers.
     pub fn add_lateness(&mut self, env: &mut Env, mut at: Time) -> Time {
         let now = env.now();
         let key = env.hosts.identity(self.host);
@@ -166,7 +170,7 @@ impl Clock {
         self.resolutions_ns.all().max().unwrap_or(1).max(1)
     }
 
-    /// What the node reads when the monotonic clock is at `mono`.
+    /// Returns the value that the node reads when the full-resolution monotonic clock is at `mono`.
     fn round_down(&self, mono: Mono) -> Mono {
         if self.resolutions_ns.is_empty() {
             return mono;
@@ -174,7 +178,7 @@ impl Clock {
         Mono(mono.0 / self.resolution_ns() * self.resolution_ns()).max(self.floor)
     }
 
-    /// Where the monotonic clock is when the node first reads `until` or more.
+    /// Returns the full-resolution monotonic time at which the node first reads `until` or more.
     fn round_up(&self, until: Mono) -> Mono {
         if self.resolutions_ns.is_empty() || until == Mono::NEVER {
             return until;
@@ -185,7 +189,7 @@ impl Clock {
         Mono(until.0.div_ceil(self.resolution_ns()).saturating_mul(self.resolution_ns()))
     }
 
-    /// Converts a monotonic time to the clock of the timers, which stops while the machine is suspended.
+    /// Converts a monotonic time to the timer clock, which stops while the host is suspended.
     fn to_awake(&self, now: Time, mono: Mono) -> Mono {
         match mono {
             Mono::NEVER => mono,
@@ -198,7 +202,8 @@ impl Clock {
         Mono(awake.0.saturating_add(self.model.slept(now)))
     }
 
-    /// The virtual time at which a timer expires, if the machine is neither suspended nor resumed before.
+    /// Returns the virtual time at which a timer expires, if the host is not suspended or resumed
+    /// before then.
     fn expiry(&self, now: Time, until: Mono) -> Time {
         if self.model.is_asleep() { Time::MAX } else { self.true_time(self.to_mono(now, until)) }
     }
@@ -207,21 +212,23 @@ impl Clock {
         self.round_down(self.model.mono(now)) >= self.to_mono(now, until)
     }
 
-    /// Reading a stopped or drifting clock, or setting a timer on it, is an effect of that fault.
+    /// Counts a clock reading or a new timer as an effect of the fault that stops the clock or
+    /// makes it drift.
     fn count_use(&self, env: &mut Env) {
         let drift = || self.drifts_ppm.latest().filter(|_| self.drifts_ppm.all().sum::<i64>() != 0);
         env.faults.count_effect(self.stops.latest().or_else(drift));
     }
 
-    /// Sets all timers again after the clock's rate has changed. The earlier timer of a sleep finds it over,
-    /// or not yet due. Returns the number of sleeps.
+    /// Schedules a new timer for every sleep after the clock's rate has changed, and returns the
+    /// number of sleeps. An old timer is ignored when it fires, because its sleep has either ended
+    /// or is not yet due.
     fn reschedule(&self, env: &mut Env) -> u64 {
         let now = env.now();
         env.scheduler.reschedule_sleeps(self.host, |until| self.expiry(now, until))
     }
 }
 
-/// Faults, each under the line of the plan that causes it.
+/// Clock faults. `plan_entry` is the index of the planned fault.
 impl Clock {
     pub fn drift(&mut self, env: &mut Env, line: usize, ppm: i64) {
         self.drifts_ppm.put(line, ppm);
@@ -250,7 +257,7 @@ impl Clock {
         }
     }
 
-    /// Steps the wall clock by `ns`, or back if this line has stepped it.
+    /// Steps the wall clock by `ns`, or undoes the step if this plan entry has already applied one.
     pub fn strobe(&mut self, line: usize, ns: i64) {
         if self.steps_ns.has(line) { self.unstep(line) } else { self.step(line, ns) }
     }

@@ -1,26 +1,27 @@
-//! Bytes that several hosts came to by themselves, each decoding the same entry of a log, kept once: the
-//! contents of a cluster then take the memory of one host. The last few are remembered, for hosts apply an
-//! entry at about the same time. Nothing of a run depends on whether they were found.
+//! Deduplicates byte buffers across hosts, for example when each host decodes the same log entry.
+//! The cluster's data then takes only as much memory as one host's.
 //!
-//! Left out: what was shared long ago, and small contents, which cost less than the search.
+//! Only the most recent buffers are cached, because hosts apply an entry at about the same time.
+//! Small buffers are skipped, because they cost less than the lookup. Cache hits and misses do not
+//! affect the run.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-/// Contents that are remembered.
+/// The maximum number of cached buffers.
 const LATEST: usize = 64;
-/// Shorter ones are not.
+/// Buffers with fewer bytes than this are not cached.
 const SHORTEST: usize = 4096;
 
-/// The contents that were shared last.
+/// A cache of the most recently added buffers.
 #[derive(Default)]
 pub(super) struct Contents {
     latest: VecDeque<Bytes>,
 }
 
 impl Contents {
-    /// The same bytes, those of somebody else if there are any.
+    /// Returns a cached buffer with the same contents if there is one. Otherwise returns `bytes`.
     pub(super) fn share(&mut self, bytes: Bytes) -> Bytes {
         if bytes.len() < SHORTEST {
             return bytes;
@@ -41,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_contents_are_kept_once_and_others_are_not_mistaken_for_them() {
+    fn only_equal_buffers_are_deduplicated() {
         let mut contents = Contents::default();
         let of = |byte: u8, len: usize| Bytes::from(vec![byte; len]);
         let first = contents.share(of(1, SHORTEST));

@@ -4,17 +4,17 @@ use host::arm::Ticket;
 
 use super::packet::{Packet, Syn};
 
-/// A scheduled event.
+/// An event in the scheduler's queue.
 #[derive(Debug)]
 pub(crate) enum Due {
     /// A request completes with the outcome that was stored for it.
     Complete(Ticket),
-    /// A sleep may be over.
+    /// A sleep may have reached its deadline.
     Timer(Ticket),
     Network(NetworkEvent),
     /// The cores of a host finish a job or a quantum.
     Cores(usize),
-    /// A thread has woken up, or the quantum that was stolen from it is over.
+    /// A thread has finished waking up, or its stolen quantum has ended.
     ThreadRunnable {
         host: usize,
         boot: u32,
@@ -24,7 +24,7 @@ pub(crate) enum Due {
     Device(usize),
     /// A host's page cache may have dirty pages to write back.
     Writeback(usize),
-    /// A garbage collection may be over.
+    /// A garbage collection may have finished.
     Collected {
         host: usize,
         boot: u32,
@@ -38,13 +38,13 @@ pub(crate) enum Due {
     Engine(EngineEvent),
 }
 
-/// An event of the network. `end` is the index of a connection's endpoint.
+/// A network event. `end` is the index of a connection's endpoint.
 #[derive(Debug)]
 pub(crate) enum NetworkEvent {
     DialTimeout(Ticket),
     /// A connection request arrives, or is retransmitted.
     Syn(Syn),
-    /// The answer to a connection request arrives, or is retransmitted if `attempt` is not 0.
+    /// The SYN-ACK for a connection request arrives, or is retransmitted if `attempt` is not 0.
     SynAck {
         ticket: Ticket,
         end: usize,
@@ -60,7 +60,7 @@ pub(crate) enum NetworkEvent {
     Retransmit {
         end: usize,
     },
-    /// A sender whose window is full checks whether its peer still reads.
+    /// A sender whose window is full checks whether its peer is still reading.
     WindowProbe {
         end: usize,
     },
@@ -68,12 +68,12 @@ pub(crate) enum NetworkEvent {
     Reset {
         end: usize,
     },
-    /// The replay of a connection arrives.
+    /// A connection is replayed to its listener.
     Replay {
         end: usize,
         line: usize,
     },
-    /// A slow reader reaches its next message, unless its rate has changed since `epoch`.
+    /// A slow reader can read its next message, unless its rate has changed since `epoch`.
     Readable {
         end: usize,
         epoch: u64,
@@ -87,15 +87,15 @@ pub(crate) enum EngineEvent {
     Boot { host: usize },
     /// A task panicked.
     Panicked { host: usize, boot: u32, text: String },
-    /// A line of the plan begins. `there` is the host of the event that triggered it.
+    /// A planned fault begins. `trigger_host` is the host of the event that triggered it.
     Fire { line: usize, there: Option<usize> },
-    /// A line of the plan acts again.
+    /// A planned fault acts again.
     FaultAgain { line: usize, number: u64 },
-    /// A line of the plan ends.
+    /// A planned fault ends.
     FaultEnd { line: usize },
     /// The next phase of the run may begin.
     Phase,
-    /// The run branches off its seed's random streams.
+    /// The run branches from its seed's random streams.
     Fork,
     /// The state of all hosts is recorded, and the run ends.
     Look,
@@ -114,19 +114,19 @@ impl From<EngineEvent> for Due {
 }
 
 impl Due {
-    /// Whether this is the run's own bookkeeping, which no task waits for.
+    /// Whether this event is the simulator's own bookkeeping, which no task waits for.
     pub fn is_bookkeeping(&self) -> bool {
         use EngineEvent::{Fork, Look, Phase};
         self.is_of_plan() || matches!(self, Due::Engine(Phase | Fork | Look) | Due::Writeback(_))
     }
 
-    /// Whether a line of the plan begins, acts again or ends.
+    /// Whether this event begins, repeats or ends a planned fault.
     pub fn is_of_plan(&self) -> bool {
         use EngineEvent::{FaultAgain, FaultEnd, Fire};
         matches!(self, Due::Engine(Fire { .. } | FaultAgain { .. } | FaultEnd { .. }))
     }
 
-    /// Whether a line of the plan begins.
+    /// Whether this event begins a planned fault.
     pub fn is_fire(&self) -> bool {
         matches!(self, Due::Engine(EngineEvent::Fire { .. }))
     }

@@ -1,4 +1,4 @@
-//! What every owner of a resource needs. None of it knows a resource.
+//! The services that all components of the world need. None of them depends on a component.
 
 use host::Facts;
 
@@ -16,7 +16,7 @@ use crate::event::KernelEvent;
 use crate::observe::{Actor, Seen};
 use crate::profile::Profile;
 
-/// The services that the network, storage, CPUs, clocks and memory are passed.
+/// The services that are passed to the network, storage, CPU, clock and memory components.
 #[derive(Default)]
 pub(crate) struct Env {
     pub profile: Profile,
@@ -63,7 +63,7 @@ impl Env {
         }
     }
 
-    /// Tells the observer, if there is one.
+    /// Reports an event to the observer, if there is one.
     #[inline]
     pub fn show<'a>(&self, seen: impl FnOnce() -> Seen<'a>) {
         self.observation.show(self.now(), seen);
@@ -76,14 +76,15 @@ impl Env {
         Actor { host, thread, cause: cause_on(host).unwrap_or_default() }
     }
 
-    /// Asks the node on `host` to stop gracefully, for a line of the plan.
+    /// Requests a graceful shutdown of the node on `host`, on behalf of a planned fault.
     pub fn request_stop(&mut self, host: usize, line: usize) {
         if self.hosts[host].request_stop(&mut self.scheduler, line) {
             self.outbox.push(host, KernelEvent::StopAsked);
         }
     }
 
-    /// The event that `line` waits for happened on `host`: schedules the line `after` ns after `from`.
+    /// Handles the trigger event of `plan_entry` on `host`: schedules the fault `after` ns after
+    /// `from`.
     pub fn trigger(&mut self, line: usize, host: usize, from: Time, after: Time) {
         match self.faults.on_trigger(&self.draws, line, host, from, after) {
             Ok(Some((at, fire))) => self.scheduler.schedule(at, fire),

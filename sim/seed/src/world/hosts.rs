@@ -1,5 +1,6 @@
-//! The hosts of a run: their names, their power, and the state of the one process on each. Nodes come first,
-//! then clients. A host's resources are with their owners, under the same index.
+//! The hosts of a run: their names, their power state, and the state of the one process on each.
+//! Nodes come first, then clients. The other components store a host's resources under the same
+//! index.
 
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut, Range};
@@ -11,9 +12,9 @@ use super::scheduler::{Scheduler, Waits};
 use crate::Time;
 use crate::model::overlaps::Overlaps;
 
-/// The first identity of a client; nodes have those below.
+/// The identity of the first client. Nodes have lower identities.
 const FIRST_CLIENT_IDENTITY: u64 = 1 << 20;
-/// For how long an injected error accounts for a node's exit.
+/// An injected error excuses a node's exit for this long.
 const EXCUSE_NS: Time = 1_000_000_000;
 
 /// All hosts, by index.
@@ -22,9 +23,10 @@ pub(crate) struct Hosts {
     hosts: Vec<Host>,
     nodes: usize,
     by_name: BTreeMap<String, usize>,
-    /// How often the clients were stopped.
+    /// The number of times that the clients have been stopped.
     client_rounds: u32,
-    /// A process started, ended, stopped or continued, or tasks were dropped, since the executor last asked.
+    /// Whether a process has started, ended, stopped or continued, or tasks were dropped, since the
+    /// executor last checked.
     changed: bool,
 }
 
@@ -62,7 +64,8 @@ impl Hosts {
         self.hosts.iter().map(Host::name)
     }
 
-    /// The key of a host's random streams. Adding a node or a client changes no other host's.
+    /// The key of a host's random streams. Adding a node or a client does not change the other
+    /// hosts' keys.
     pub fn identity(&self, host: usize) -> u64 {
         match host.checked_sub(self.nodes) {
             None => host as u64,
@@ -75,7 +78,7 @@ impl Hosts {
         self.identity(from) << 32 | self.identity(to)
     }
 
-    /// The cluster's membership as `host` is told it.
+    /// Returns the cluster membership as seen from `host`.
     pub fn members(&self, host: usize) -> Members {
         let member = |(id, name): (u64, &str)| Member {
             id,
@@ -87,29 +90,29 @@ impl Hosts {
         Members { me, all: (1..).zip(self.names()).take(self.nodes).map(member).collect() }
     }
 
-    /// A number that changes when the madsim tasks of a host have to die: at a node's next boot, and when the
-    /// clients are stopped.
+    /// A counter that changes when a host's madsim tasks must be killed: at a node's next boot, or
+    /// when the clients are stopped.
     pub fn generation(&self, host: usize) -> u32 {
         if self.is_node(host) { self.hosts[host].boot } else { self.client_rounds }
     }
 
-    /// The tasks of all clients have been cancelled.
+    /// Records that the tasks of all clients have been cancelled.
     pub fn end_client_round(&mut self) {
         self.client_rounds += 1;
         self.changed = true;
     }
 
-    /// Makes the executor compare madsim's nodes with the hosts.
+    /// Makes the executor synchronise madsim's nodes with the state of the hosts.
     pub fn mark_changed(&mut self) {
         self.changed = true;
     }
 
-    /// Whether [`Hosts::mark_changed`] was called since the last call.
+    /// Returns and clears the flag that [`Hosts::mark_changed`] sets.
     pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.changed)
     }
 
-    /// A request that completes when the node is asked to stop.
+    /// Submits a request that completes when the node receives a stop request.
     pub fn submit_stopping(&mut self, scheduler: &mut Scheduler, host: usize) -> Ticket {
         let machine = &mut self.hosts[host];
         if machine.stopped_by.is_some() {
@@ -135,34 +138,34 @@ impl IndexMut<usize> for Hosts {
     }
 }
 
-/// A machine and its process.
+/// The state of a host and its process.
 #[derive(Default)]
 pub(crate) struct Host {
     name: String,
-    /// The current or last boot, counted from 1.
+    /// The number of the current or last boot (1 = first).
     boot: u32,
     live: bool,
     powered: bool,
-    /// The lines of the plan that keep it down.
+    /// The planned faults that keep the host down.
     downs: Overlaps<()>,
-    /// The number of faults that want it paused.
+    /// The number of active faults that pause the process.
     pauses: u32,
-    /// Since when it is paused, and by which line.
+    /// The start time of the pause, and the plan entry that caused it.
     paused: Option<(Time, usize)>,
     collecting: bool,
-    /// The line that asked this boot to stop.
+    /// The plan entry that requested a stop during this boot.
     stopped_by: Option<usize>,
     stop_waiters: Vec<Ticket>,
-    /// When this boot last got an injected error or was refused memory.
+    /// When this boot last got an injected error or a failed allocation.
     erred_at: Option<Time>,
     panic_injected: bool,
-    /// It exited over a damaged disk and is not restarted.
+    /// The node exited because its disk is damaged, and is not restarted.
     refused: bool,
-    /// What its last boot left in memory.
+    /// The state that the previous boot left in memory.
     remains: Option<Remains>,
-    /// The last boot before a power loss, which can leave nothing.
+    /// The boot that the last power loss ended. That boot cannot leave state in memory.
     boot_without_power: u32,
-    /// Settings of its node that faults have changed.
+    /// The node settings that faults have overridden.
     settings: BTreeMap<String, String>,
 }
 
@@ -175,18 +178,19 @@ impl Host {
         self.boot
     }
 
-    /// Whether the process exists; it may be stopped.
+    /// Whether the process exists, even if it is stopped.
     pub fn is_live(&self) -> bool {
         self.live
     }
 
-    /// Whether the process exists and is that of `boot`.
+    /// Whether the process exists and belongs to `boot`.
     #[inline]
     pub fn is_in_boot(&self, boot: u32) -> bool {
         self.live && self.boot == boot
     }
 
-    /// Whether the machine has power, so that its kernel answers even for a dead process.
+    /// Whether the host has power. If so, its kernel responds to packets even when the process is
+    /// dead.
     pub fn is_powered(&self) -> bool {
         self.powered
     }
@@ -212,17 +216,18 @@ impl Host {
         !self.downs.is_empty()
     }
 
-    /// No process starts until `line` calls [`Host::let_up`].
+    /// Prevents any process from starting until [`Host::allow_start`] is called for `plan_entry`.
     pub fn keep_down(&mut self, line: usize) {
         self.downs.put(line, ());
     }
 
-    /// Undoes one [`Host::keep_down`] of `line`. Returns whether that was the last of all lines.
+    /// Undoes one [`Host::keep_down`] of `plan_entry`. Returns whether that removed the last fault
+    /// that kept the host down.
     pub fn let_up(&mut self, line: usize) -> bool {
         self.downs.take(line).is_some() && self.downs.is_empty()
     }
 
-    /// One more fault wants the process paused.
+    /// Counts one more fault that pauses the process.
     pub fn add_pause(&mut self) {
         self.pauses += 1;
     }
@@ -242,7 +247,8 @@ impl Host {
         self.settings.extend(settings);
     }
 
-    /// Keeps what `boot` leaves in memory for the next one, unless the power has failed since.
+    /// Stores the in-memory state that `boot` leaves for the next boot, unless the host has lost
+    /// power since.
     pub fn leave(&mut self, boot: u32, remains: Remains) {
         if self.boot == boot && self.boot_without_power != boot {
             self.remains = Some(remains);
@@ -253,7 +259,7 @@ impl Host {
         self.remains.take()
     }
 
-    /// A fault makes a task of this boot panic.
+    /// Records that a fault makes a task of this boot panic.
     pub fn note_injected_panic(&mut self) {
         self.panic_injected = true;
     }
@@ -262,17 +268,18 @@ impl Host {
         self.panic_injected
     }
 
-    /// The process gets an injected error, or is refused memory.
+    /// Records that the process got an injected error or a failed allocation.
     pub(super) fn note_error(&mut self, now: Time) {
         self.erred_at = Some(now);
     }
 
-    /// Whether such an error is recent enough to account for an exit.
+    /// Whether an injected error or a failed allocation is recent enough to excuse an exit.
     pub(super) fn has_recent_error(&self, now: Time) -> bool {
         self.erred_at.is_some_and(|at| now - at <= EXCUSE_NS)
     }
 
-    /// Wakes the tasks that wait to be stopped. Returns false if there is no process, or it was asked before.
+    /// Wakes the tasks that wait for a stop request. Returns false if there is no process or a stop
+    /// was already requested.
     pub(super) fn request_stop(&mut self, scheduler: &mut Scheduler, line: usize) -> bool {
         if !self.live || self.stopped_by.is_some() {
             return false;
@@ -284,17 +291,17 @@ impl Host {
         true
     }
 
-    /// The line that asked the process to stop.
+    /// The plan entry that requested a stop of the process.
     pub(super) fn stopped_by(&self) -> Option<usize> {
         self.stopped_by
     }
 
-    /// The line that paused the process.
+    /// The plan entry that paused the process.
     pub(super) fn paused_by(&self) -> Option<usize> {
         self.paused.map(|(_, line)| line)
     }
 
-    /// Returns whether there was a process that was not paused yet.
+    /// Pauses the process. Returns false if there is no process or it is already paused.
     pub(super) fn pause(&mut self, now: Time, line: usize) -> bool {
         let pauses = self.live && !self.is_paused();
         if pauses {
@@ -303,7 +310,7 @@ impl Host {
         pauses
     }
 
-    /// Returns when the pause began, if there was one.
+    /// Ends the pause, if any, and returns its start time.
     pub(super) fn resume(&mut self) -> Option<Time> {
         self.paused.take().map(|(since, _)| since)
     }
@@ -326,7 +333,8 @@ impl Host {
         self.boot_without_power = self.boot;
     }
 
-    /// Begins the next boot and returns its number, unless there is a process or none may start.
+    /// Begins the next boot and returns its number. Returns `None` if a process exists or is not
+    /// allowed to start.
     pub(super) fn start_process(&mut self) -> Option<u32> {
         if self.live || !self.powered || self.is_kept_down() || self.refused {
             return None;

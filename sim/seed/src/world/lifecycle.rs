@@ -1,7 +1,8 @@
-//! What happens to a host as a whole, and so involves every owner: boots, pauses, crashes, power losses.
+//! Operations on a whole host, which involve every component: boots, pauses, crashes and power
+//! losses.
 //!
-//! A crash ends the process and keeps the page cache. A power loss also loses the page cache, and resets no
-//! connection.
+//! A crash ends the process and keeps the page cache. A power loss also loses the page cache, and
+//! sends no connection resets.
 
 use std::io;
 
@@ -19,16 +20,16 @@ use crate::model::memory::Lack;
 
 /// How long a supervisor waits before it restarts a node that failed.
 const RESTART_NS: Time = 100_000_000;
-/// How long it waits before it restarts a process that was killed for its memory.
+/// How long a supervisor waits before it restarts a process after an out-of-memory kill.
 const OOM_RESTART_NS: Time = 1_000_000_000;
 
-/// What accounts for a node's failure.
+/// The cause of a node's failure.
 enum Failure {
     /// An injected error or panic. The supervisor restarts the node.
     Injected,
     /// A damaged disk. The node refuses to serve and stays down.
     Refusal,
-    /// Nothing, so the run fails.
+    /// No fault explains the failure, so the run fails.
     Unexplained,
 }
 
@@ -47,7 +48,8 @@ impl World {
         env.scheduler.schedule_in(after, EngineEvent::Boot { host });
     }
 
-    /// Begins the next boot and returns its number, unless there is a process or none may start.
+    /// Begins the next boot and returns its number. Returns `None` if a process exists or is not
+    /// allowed to start.
     pub(crate) fn start_process(&mut self, host: usize) -> Option<u32> {
         let boot = self.env.hosts[host].start_process()?;
         self.storage.disk_mut(host).start_process();
@@ -87,8 +89,8 @@ impl World {
         tasks
     }
 
-    /// Cuts the host's power. What survives is sampled from `rng`, unless `exact` records it. Returns the
-    /// number of effects, and what survived.
+    /// Cuts the host's power. The surviving data is given by `exact` if set, and sampled from `rng`
+    /// otherwise. Returns the number of effects and the surviving data.
     pub(crate) fn power_loss(
         &mut self,
         host: usize,
@@ -99,7 +101,7 @@ impl World {
         if !self.env.hosts[host].is_powered() {
             return (0, Vec::new());
         }
-        // A machine whose process is dead still has a page cache to lose.
+        // A host whose process is dead still has a page cache to lose.
         let tasks = if self.env.hosts[host].is_live() { self.end_process(host, false) } else { 0 };
         self.env.hosts[host].power_off();
         let loss = self.storage.disk_mut(host).lose_power(&mut self.env, rng, exact, tearing);
@@ -110,7 +112,7 @@ impl World {
         (effects, loss.survivors)
     }
 
-    /// Leaves the host without power, and with these files or an empty disk.
+    /// Powers the host off and replaces its disk with `files`, or with an empty disk.
     pub(crate) fn replace_disk(&mut self, host: usize, files: Option<Files>) {
         let mut unused = self.env.draws.stream("change_disk", 0, 0);
         self.power_loss(host, &mut unused, Some(&[]), None);
@@ -118,7 +120,7 @@ impl World {
         self.storage.disk_mut(host).replace(&mut self.env, files);
     }
 
-    /// Answers a request about memory, which may start a garbage collection or get the process killed.
+    /// Handles a memory request, which may start a garbage collection or get the process killed.
     pub(crate) fn request_memory(&mut self, host: usize, op: MemoryOp) -> io::Result<u64> {
         let lack = match self.memory.request(&mut self.env, &mut self.cpus, host, op) {
             Ok(answer) => return Ok(answer),
@@ -139,14 +141,14 @@ impl World {
                 self.kill(host);
                 self.env.outbox.push(host, KernelEvent::OutOfMemory { held });
                 self.env.scheduler.schedule_in(OOM_RESTART_NS, EngineEvent::Boot { host });
-                // This happens in the middle of a poll, and the engine has to learn of it immediately.
+                // This happens in the middle of a poll, and the engine must handle it immediately.
                 self.env.scheduler.wake_engine();
             }
         }
         Err(io::Error::new(io::ErrorKind::OutOfMemory, format!("{bytes} bytes do not fit")))
     }
 
-    /// The main function of that boot returned.
+    /// Handles the return of the main function of `boot`.
     pub(super) fn on_exit(&mut self, host: usize, boot: u32, error: Option<String>) {
         let machine = &self.env.hosts[host];
         if !machine.is_in_boot(boot) {
@@ -167,14 +169,14 @@ impl World {
         self.env.outbox.push(host, KernelEvent::Exited { error });
         if let Some(line) = stopped_by {
             self.env.faults.add_effects(line, 1);
-            // The fault that asked may have ended while the node was still stopping.
+            // The fault that requested the stop may have ended while the node was still stopping.
             if !self.env.hosts[host].is_kept_down() {
                 self.boot(host);
             }
         }
     }
 
-    /// A task of that boot panicked. A damaged disk does not excuse a panic.
+    /// Handles a panic in a task of `boot`. A damaged disk does not excuse a panic.
     pub(crate) fn on_panic(&mut self, host: usize, boot: u32, text: String) {
         let machine = &self.env.hosts[host];
         if !machine.is_in_boot(boot) {
@@ -204,14 +206,14 @@ impl World {
         }
     }
 
-    /// Ends a live process on a machine that keeps its power. Returns how many tasks ended.
+    /// Kills a live process on a host that stays powered. Returns how many tasks ended.
     fn kill(&mut self, host: usize) -> u64 {
         let tasks = self.end_process(host, true);
         self.storage.disk_mut(host).crash(&mut self.env);
         tasks
     }
 
-    /// Takes from every owner what the process has. Returns how many tasks ended.
+    /// Releases the process's resources in every component. Returns how many tasks ended.
     fn end_process(&mut self, host: usize, send_resets: bool) -> u64 {
         self.resume(host);
         let env = &mut self.env;

@@ -1,11 +1,13 @@
 //! Memory: the heap of each process, and its stop-the-world garbage collections.
 //!
-//! The request that makes a collection due stops its process at that instant. The current poll finishes,
-//! because polls take no time, and no task of the host is polled before the collection is over. Work on the
-//! cores keeps its progress. Links, disk and clocks go on as during a pause, but nothing has failed, so no
-//! check excuses the consequences. A pause during a collection prolongs it.
+//! A request that triggers a collection stops its process at that instant. The current poll
+//! finishes, because polls take no time, and no task of the host is polled until the collection
+//! ends. CPU work keeps its progress. Links, disk and clocks keep running as during a pause, but a
+//! collection is not a fault, so no check excuses its consequences. A pause during a collection
+//! prolongs the collection.
 //!
-//! Not modelled: CPU steal does not slow a collection; a killed process frees its memory immediately.
+//! Simplifications: CPU steal does not slow a collection, and a killed process frees its memory
+//! immediately.
 
 use bytes::Bytes;
 use host::arm::{Done, MemoryOp, Ticket};
@@ -23,7 +25,7 @@ use crate::model::memory::{Collection, Heap, Lack, MemoryLaw};
 struct GcPause {
     collection: Collection,
     until: Time,
-    /// The requests that asked for it.
+    /// The requests that wait for this collection.
     waiters: Vec<Ticket>,
 }
 
@@ -53,12 +55,13 @@ impl Memory {
         &self.hosts[host].heap
     }
 
-    /// The same bytes, in another host's buffer if there is one. This saves the simulator's own memory.
+    /// Returns the same bytes, backed by another host's buffer if possible. This reduces the
+    /// simulator's own memory use.
     pub fn share(&mut self, bytes: Bytes) -> Bytes {
         self.contents.share(bytes)
     }
 
-    /// Applies a request to the host's heap, and starts the collection that it makes due.
+    /// Applies a request to the host's heap, and starts a collection if the request triggers one.
     pub(super) fn request(
         &mut self,
         env: &mut Env,
@@ -83,7 +86,7 @@ impl Memory {
         answer
     }
 
-    /// A full collection that the node asks for.
+    /// Submits a full collection that the node has requested.
     pub fn submit_collect(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize) -> Ticket {
         let heap = &mut self.hosts[host].heap;
         heap.collect();
@@ -139,7 +142,7 @@ impl Memory {
         env.outbox.push(host, KernelEvent::Collected { full, live, garbage, ns });
     }
 
-    /// The process was paused for `ns`, during which a collection made no progress.
+    /// Extends a collection in progress by `ns`, the time that its process was paused.
     pub(super) fn prolong_collection(&mut self, env: &mut Env, host: usize, ns: Time) {
         if let Some(pause) = &mut self.hosts[host].pause {
             pause.until += ns;

@@ -1,21 +1,21 @@
-//! The simulated cluster of one run. [`World`] holds one owner for each resource, and each owner keeps its
-//! state private and applies the laws in `model` to it:
+//! The simulated cluster of one run. [`World`] has one component for each resource. Each component
+//! keeps its state private and applies the rules in `model` to it:
 //!
-//! | owner | state |
+//! | component | state |
 //! | --- | --- |
 //! | `network` | links, connections and listeners |
 //! | `storage` | files, page caches, block devices and file locks |
 //! | `cpus` | cores and threads |
 //! | `clocks` | each host's clocks and timers |
 //! | `memory` | heaps and garbage collections |
-//! | `progress` | how far the phases and the clients are |
+//! | `progress` | the phases that have passed and the state of the clients |
 //!
-//! What all of them need is in `env`, which is passed to their methods: the scheduler, the hosts, the
-//! accounting of faults, the statistics, the digest and the random streams. A fault's effect on a resource is
-//! state of that resource's owner.
+//! The services that all components need are in `env`, which is passed to their methods: the
+//! scheduler, the hosts, fault accounting, statistics, the digest and the random streams. A fault's
+//! effect on a resource is stored in that resource's component.
 //!
-//! `World` itself only does what involves several owners: it dispatches due events, ends requests and tasks,
-//! and boots, pauses and crashes hosts (`lifecycle`).
+//! `World` itself only handles operations that involve several components. It dispatches due
+//! events, ends requests and tasks, and boots, pauses and crashes hosts (see `lifecycle`).
 
 mod clocks;
 mod contents;
@@ -65,7 +65,7 @@ use storage::Storage;
 pub(crate) use storage::Tearing;
 pub use storage::Trouble;
 
-/// All hosts of a run, with their resources and the events that are still to come.
+/// All hosts of a run, with their resources and the scheduled events.
 #[derive(Default)]
 pub struct World {
     pub(crate) env: Env,
@@ -78,7 +78,8 @@ pub struct World {
 }
 
 impl World {
-    /// The world at time 0, when true wall time is `wall_base_ns`. Clients run; nodes have yet to boot.
+    /// Creates the world at time 0, when true wall time is `wall_base_ns`. Client hosts are up, and
+    /// nodes have not booted yet.
     pub(crate) fn new(env: Env, wall_base_ns: u64) -> World {
         World {
             network: Network::new(&env),
@@ -102,7 +103,8 @@ impl World {
         self.network.buffered_bytes() + self.env.stats.trace_bytes() + self.storage.bytes()
     }
 
-    /// Passes a due event to its owner, or returns it if it is the engine's.
+    /// Passes a due event to the component that handles it. An engine event is returned to the
+    /// caller.
     #[inline]
     pub(crate) fn dispatch(&mut self, due: Due) -> Option<EngineEvent> {
         let env = &mut self.env;
@@ -133,8 +135,9 @@ impl World {
         Poll::Ready(outcome)
     }
 
-    /// Frees a request, complete or not, and releases the thread that it holds. No other task is polled
-    /// before the current poll ends, so the job that follows a hold still has the thread to itself.
+    /// Frees a request, complete or not, and releases the thread that it holds. No other task is
+    /// polled before the current poll ends, so the closure that runs after a hold still has
+    /// exclusive use of the thread.
     pub(crate) fn free_request(&mut self, ticket: Ticket) {
         let Some(freed) = self.env.scheduler.free_request(ticket) else { return };
         if let Some(thread) = freed.holds {
@@ -160,7 +163,7 @@ impl World {
         self.cpus.release(&mut self.env, host, thread, id, u32::MAX);
     }
 
-    /// Ends a task from outside, unless it has ended already.
+    /// Cancels a task, unless it has ended already.
     pub(crate) fn cancel_task(&mut self, id: u64) {
         if !self.env.scheduler.task(id).is_done() {
             self.finish_task(id);

@@ -1,8 +1,9 @@
-//! What the world tells an observer, and what it keeps for that alone: the numbers of frames that wait to be
-//! read, what each ticket was asked for, and the cause under which a task runs.
+//! Reports events to an observer, and keeps the state needed only for that: the ids of unread
+//! messages, the kind of each request, and the cause of the current poll.
 //!
-//! Tasks of a node talk through channels of which the world knows nothing. So in an observed run each task
-//! is polled with a waker of ours ([`Tap`]), which notes the cause of whoever wakes it and wakes the task.
+//! A node's tasks communicate through channels that the world cannot see. So in an observed run,
+//! each task is polled with a wrapper waker ([`TracingWaker`]), which records the cause of the
+//! waking task and then wakes its own.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
@@ -24,12 +25,13 @@ thread_local! {
     static RUNNING: Cell<Option<(usize, Cause)>> = const { Cell::new(None) };
 }
 
-/// What woke the task that is being polled, if it belongs to `host`.
+/// Returns the cause of the current poll, if the task being polled belongs to `host`.
 pub(super) fn cause_on(host: usize) -> Option<Cause> {
     RUNNING.get().filter(|running| running.0 == host).map(|running| running.1)
 }
 
-/// Whoever is woken meanwhile is woken by a timer. An alarm looks at the clock and may leave its ticket.
+/// Runs `wake` and attributes its wake-ups to a timer. This is needed because an alarm checks the
+/// clock and may never poll its request.
 pub(super) fn by_timer(host: usize, wake: impl FnOnce()) {
     let before = RUNNING.replace(Some((host, Cause::Timer)));
     wake();
@@ -40,19 +42,19 @@ fn locked<T: ?Sized>(of: &Mutex<T>) -> MutexGuard<'_, T> {
     of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Stands between a task and its waker.
+/// Wraps a task's waker to record the cause of each wake-up.
 pub(crate) struct Tap {
     host: usize,
-    /// Of the next poll.
+    /// The cause of the next poll.
     cause: Mutex<Cause>,
-    /// A timer has woken it since its last poll. That stays the cause, whatever else comes while it is held
-    /// up: a message that happened to arrive meanwhile has not made a time-out run out.
+    /// Whether a timer has woken the task since its last poll. If so, the timer remains the cause:
+    /// a message that arrives while the task waits to run did not cause the timeout.
     rang: AtomicBool,
     waker: Mutex<Waker>,
 }
 
 impl Tap {
-    /// For a task that is being spawned.
+    /// Creates the waker for a task that is being spawned.
     pub(crate) fn new(host: usize) -> Arc<Tap> {
         let cause = Mutex::new(cause_on(host).unwrap_or_default());
         Arc::new(Tap {
@@ -63,7 +65,7 @@ impl Tap {
         })
     }
 
-    /// One poll of the task.
+    /// Polls the task once.
     #[cold]
     pub(crate) fn poll(self: &Arc<Tap>, task: &mut BoxFuture, waker: &Waker) -> Poll<()> {
         locked(&self.waker).clone_from(waker);
@@ -74,7 +76,7 @@ impl Tap {
     }
 }
 
-/// Ends a poll, also one that panics.
+/// Saves the task's cause and clears `RUNNING` when a poll ends, even by a panic.
 struct Polling<'a>(&'a Tap);
 
 impl Drop for Polling<'_> {
@@ -95,7 +97,7 @@ impl Wake for Tap {
     }
 }
 
-/// What a ticket is for, as far as an observer cares.
+/// The kind of a request, in as much detail as an observer needs.
 #[derive(Clone, Copy)]
 pub(crate) enum RequestKind {
     Sleep,
@@ -112,19 +114,19 @@ impl RequestKind {
             Op::Hold { work, .. } => RequestKind::Busy(Busy::Work(work.kind)),
             Op::Block { .. } => RequestKind::Busy(Busy::Work("blocked")),
             Op::Sync { class, .. } => RequestKind::Busy(Busy::Sync(class.0)),
-            Op::SyncDir => RequestKind::Busy(Busy::Sync("folder")),
+            Op::SyncDir => RequestKind::Busy(Busy::Sync("directory")),
             _ => RequestKind::Other,
         }
     }
 }
 
-/// An observer, and what is kept only for it.
+/// An observer, and the state that is kept only for it.
 struct Observed {
     observer: Arc<Mutex<dyn Observer>>,
     messages: u64,
-    /// The numbers of the messages that wait to be read, by endpoint.
+    /// The ids of the unread messages, by endpoint.
     unread: BTreeMap<usize, VecDeque<u64>>,
-    /// By host and ticket, with the cause under which the request was made.
+    /// The pending requests by host and ticket, each with the cause of the poll that made it.
     requests: BTreeMap<(usize, Ticket), (RequestKind, Cause)>,
 }
 
@@ -141,7 +143,7 @@ impl Observed {
 pub(crate) struct Observation(Option<Box<Observed>>);
 
 impl Observation {
-    /// `names` are those of all hosts, of which the first `nodes` are nodes.
+    /// `names` lists all hosts. The first `nodes` of them are nodes.
     pub fn new(observer: Arc<Mutex<dyn Observer>>, names: &[&str], nodes: usize) -> Observation {
         locked(&observer).begin(names, nodes);
         let unread = BTreeMap::new();
@@ -161,7 +163,7 @@ impl Observation {
         }
     }
 
-    /// Shows that a message is sent, and returns its number.
+    /// Reports a sent message, and returns its id.
     #[cold]
     pub(super) fn sent(
         &mut self,
@@ -178,7 +180,7 @@ impl Observation {
         frame
     }
 
-    /// A message waits at this endpoint to be read.
+    /// Records that a message is waiting to be read at endpoint `end`.
     #[inline]
     pub(super) fn unread(&mut self, end: usize, message: u64) {
         if let Some(observed) = &mut self.0 {
@@ -186,7 +188,7 @@ impl Observation {
         }
     }
 
-    /// The last `count` messages that wait at this endpoint will not be read.
+    /// Reports the last `count` unread messages at endpoint `end` as lost.
     pub(super) fn never_read(&mut self, now: Time, end: usize, count: usize) {
         let Some(observed) = &mut self.0 else { return };
         let Some(mut unread) = observed.unread.remove(&end) else { return };
@@ -199,7 +201,7 @@ impl Observation {
         }
     }
 
-    /// A task has made a request, which `waits` unless it was complete immediately.
+    /// Records a task's new request. `is_pending` is false if the request completed immediately.
     #[cold]
     pub fn requested(
         &mut self,
@@ -218,7 +220,7 @@ impl Observation {
         observed.requests.insert((by.host, ticket), (kind, by.cause));
     }
 
-    /// A task takes the answer to a request.
+    /// Records that a task has taken the result of a request.
     #[cold]
     pub fn answered(&mut self, now: Time, by: Actor, ticket: Ticket, answer: &io::Result<Done>) {
         let host = by.host;
@@ -247,7 +249,8 @@ impl Observation {
         }
     }
 
-    /// A task gives up a request. `inbox_len` tells how many messages wait at an endpoint.
+    /// Records that a task has abandoned a request. `inbox_len` returns the number of messages
+    /// queued at an endpoint.
     #[cold]
     pub fn abandoned(
         &mut self,
@@ -259,7 +262,7 @@ impl Observation {
         let Some(observed) = &mut self.0 else { return };
         match observed.requests.remove(&(host, ticket)) {
             Some((RequestKind::Recv(end), _)) => {
-                // A message that had been handed to the request is lost with it.
+                // A message that was already handed to the request is lost with it.
                 let waiting = inbox_len(end);
                 let unread = observed.unread.get_mut(&end).filter(|unread| unread.len() > waiting);
                 if let Some(frame) = unread.and_then(VecDeque::pop_front) {

@@ -1,5 +1,5 @@
-//! Kernel events on their way to the history. They are recorded in the engine's turn, because checks read
-//! the world and must not see it in the middle of a change.
+//! Kernel events that wait to be added to the history. The engine adds them in its next step,
+//! because checks read the world and must not see it in the middle of a change.
 
 use crate::event::KernelEvent;
 
@@ -12,7 +12,7 @@ impl Outbox {
         self.0.push((host, event));
     }
 
-    /// Puts a cause before the events that it has produced.
+    /// Inserts an event at the front, so that a cause precedes the events that it produced.
     pub fn push_front(&mut self, host: usize, event: KernelEvent) {
         self.0.insert(0, (host, event));
     }

@@ -1,4 +1,4 @@
-//! What travels over a link.
+//! The packets that travel over a link.
 
 use host::arm::Ticket;
 use host::{Chunks, Class, Style};
@@ -6,12 +6,12 @@ use host::{Chunks, Class, Style};
 /// A port. Datagram ports are numbered after the 65,536 stream ports.
 pub(crate) type Port = u32;
 
-/// What an established connection carries.
+/// A packet on an established connection.
 #[derive(Debug)]
 pub(crate) enum Packet {
-    /// A message, and its number for the observer (0 in a run without one).
+    /// A message, with its id for the observer (0 if the run has no observer).
     Message(Class, Chunks, u64),
-    /// The orderly end of one direction.
+    /// The orderly shutdown of one direction.
     Fin,
 }
 
@@ -28,7 +28,7 @@ impl Packet {
 /// A connection request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Syn {
-    /// The dial that waits for the answer.
+    /// The connect request that waits for the SYN-ACK.
     pub ticket: Ticket,
     pub from: usize,
     pub to: usize,

@@ -1,4 +1,4 @@
-//! How far a run is. The engine and the clients write it; checks and loads read it.
+//! The progress of a run. The engine and the clients update it, and checks and workloads read it.
 
 use std::collections::BTreeSet;
 
@@ -27,18 +27,19 @@ impl Progress {
         self.instants.healed = Some(now);
     }
 
-    /// The clients have been stopped.
+    /// Records that the clients have been stopped.
     pub fn end_load(&mut self, now: Time) {
         self.clients_left = 0;
         self.instants.load_ended = Some(now);
     }
 
-    /// `overdue` says that the cluster has not recovered from the final fault.
+    /// Starts the read-back phase. `overdue` is true if the cluster has not recovered from the
+    /// final fault.
     pub fn begin_read_back(&mut self, overdue: bool) {
         self.overdue = overdue;
     }
 
-    /// Whether the cluster had not recovered from the final fault when reading back began.
+    /// Whether the cluster had not recovered from the final fault when the read-back phase began.
     pub fn is_overdue(&self) -> bool {
         self.overdue
     }

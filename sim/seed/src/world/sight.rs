@@ -1,11 +1,11 @@
-//! How things stand at one instant: what the kernel knows of every host, written down for people.
+//! A human-readable snapshot of the simulated kernel's state for every host at one instant.
 //!
-//! Nothing here changes the run or enters the digest, and node code sees none of it. Tasks say what they
-//! wait for in the words of the verdict `deadlock`; a file's durable bytes are those that every power loss
-//! would leave; its dirty bytes are those that the device has not got.
+//! Taking a snapshot does not change the run or its digest, and node code cannot see it. Tasks'
+//! wait reasons use the same text as deadlock reports. A file's durable bytes are those that
+//! survive any power loss. Its dirty bytes are those not yet written to the device.
 //!
-//! Left out: bytes inside files, frames under way, and what a node keeps in memory beyond what it said
-//! and what it claimed.
+//! Not included: file contents, messages in flight, and a node's in-memory state other than its
+//! events and memory claims.
 
 use std::collections::BTreeMap;
 
@@ -14,41 +14,43 @@ use crate::Time;
 /// The time and text of the last event, by host, source and name.
 pub(crate) type LastEvents = BTreeMap<(usize, &'static str, &'static str), (Time, String)>;
 
-/// One instant of a run.
+/// The state of a run at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sight {
     /// Virtual time in nanoseconds.
     pub at: Time,
-    /// The phase's word.
+    /// The name of the current phase.
     pub phase: String,
     /// Every host, nodes first.
     pub hosts: Vec<HostSight>,
-    /// Directed links that are not as they should be: from, to, what is wrong.
+    /// The directed links that have faults, as (from, to, description of the faults).
     pub links: Vec<(String, String, String)>,
 }
 
-/// One host.
+/// The state of one host in a [`Snapshot`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostSight {
-    /// Its name.
+    /// The host's name.
     pub name: String,
-    /// How many boots it had; of clients always 1.
+    /// The number of boots so far. Always 1 for a client.
     pub boots: u32,
-    /// `up`, `paused`, `collecting`, `down`, `dark` (no power) or `refuses`.
+    /// `up`, `paused`, `collecting` (garbage), `down`, `dark` (no power) or `refuses` (to serve
+    /// from a damaged disk).
     pub state: &'static str,
-    /// Its monotonic clock in nanoseconds, and by how much its wall clock is off true time.
+    /// The monotonic clock, and the wall clock's offset from true time, both in nanoseconds.
     pub clock: (u64, i64),
-    /// Tasks that live: (thread, task, what it waits for from the kernel, empty if it waits for
-    /// another task of its node or is about to run), and how many alike.
+    /// The live tasks, as (thread, task name, wait reason, number of identical tasks). The wait
+    /// reason is empty if the task is waiting for another task of its node or is about to run.
     pub tasks: Vec<(String, String, String, u64)>,
-    /// Files: (name, length, durable bytes, dirty bytes).
+    /// The files, as (name, length, durable bytes, dirty bytes).
     pub files: Vec<(String, u64, u64, u64)>,
-    /// Open connections by peer: (peer, how many, bytes not yet taken at the other end, frames that wait).
+    /// The open connections by peer, as (peer, connections, bytes that the peer has not read,
+    /// queued messages).
     pub connections: Vec<(String, u64, u64, u64)>,
-    /// Bytes of memory: live, garbage, the most that was held, the runtime's own among them.
+    /// Memory use in bytes, as (live, garbage, peak). Includes the runtime's own memory.
     pub memory: (u64, u64, u64),
-    /// What is claimed: (what, bytes, how many claims).
+    /// The node's memory claims, as (name, bytes, number of claims).
     pub claims: Vec<(String, u64, u64)>,
-    /// What its node said last in each word: (source, word, when, as the event reads).
+    /// The node's last event of each kind, as (source, event name, time, text).
     pub said: Vec<(String, String, Time, String)>,
 }

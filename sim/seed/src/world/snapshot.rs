@@ -1,4 +1,5 @@
-//! Describes the state of all owners for people. Nothing here changes the run or enters the digest.
+//! Builds human-readable descriptions of the world's state. Nothing here changes the run or its
+//! digest.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use super::scheduler::{Waiting, Waits};
 use super::sight::{HostSight, LastEvents, Sight};
 
 impl World {
-    /// Every task that waits, and for what.
+    /// Describes each blocked task and its wait reason.
     pub(crate) fn waiters(&self) -> Vec<String> {
         let describe = |request: Waiting| {
             let host = self.env.hosts[request.host].name();
@@ -17,7 +18,7 @@ impl World {
         self.env.scheduler.waiting().map(describe).collect()
     }
 
-    /// The state of all hosts and links now.
+    /// Returns the current state of all hosts and links.
     pub(crate) fn sight(&self, phase: &str, last_events: &LastEvents) -> Sight {
         let mut waits: BTreeMap<u64, Vec<String>> = BTreeMap::new();
         for request in self.env.scheduler.waiting() {
@@ -42,18 +43,18 @@ impl World {
 fn awaited(world: &World, request: Waiting) -> String {
     let peer = |end| world.env.hosts[world.network.peer_host(end)].name();
     match request.waits {
-        Waits::Recv(end) => format!("a frame from {}", peer(end)),
+        Waits::Recv(end) => format!("a message from {}", peer(end)),
         Waits::Send(end) => format!("room to send to {}", peer(end)),
         Waits::Hold(thread) | Waits::Block(thread) => {
             format!("the thread {}", world.cpus.thread_name(request.host, thread))
         }
         Waits::Join(task) => format!("task {}", world.env.scheduler.task_name(task)),
-        Waits::Sleep(_) => "its alarm".into(),
+        Waits::Sleep(_) => "a timer".into(),
         Waits::Disk => "the disk".into(),
         Waits::Dial => "a connection".into(),
-        Waits::Accept => "somebody to connect".into(),
-        Waits::Collection => "the collection it asked for".into(),
-        Waits::Stop => "being asked to stop".into(),
+        Waits::Accept => "an incoming connection".into(),
+        Waits::Collection => "a garbage collection that it requested".into(),
+        Waits::Stop => "a stop request".into(),
     }
 }
 

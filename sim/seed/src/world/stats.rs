@@ -1,4 +1,4 @@
-//! What a run counts for its metrics and its limits. The counts influence no host.
+//! Counters for a run's metrics and limits. They do not affect any host.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Reasons to end a run early. They arise anywhere, and the engine acts on them in its next turn.
+//! Reasons to end a run early. Any component can set one, and the engine acts on it in its next
+//! step.
 
 /// Whether the run has to end, and why.
 #[derive(Default)]
@@ -10,7 +11,7 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    /// The verdict is known: the run ends at its next phase step.
+    /// Ends the run at its next phase step. Called once the verdict is known.
     pub fn stop(&mut self) {
         self.stopped = true;
     }
@@ -39,14 +40,14 @@ impl Status {
         self.panic.take()
     }
 
-    /// A node panicked or returned an error, and no fault accounts for it.
+    /// Records that a node panicked or returned an error that no fault explains.
     pub(super) fn node_failed(&mut self, text: String) {
         if !self.tolerates_node_failures {
             self.set_panic(text);
         }
     }
 
-    /// From now on a node's failure ends only its boot.
+    /// Makes later node failures end only the node's boot, not the run.
     #[cfg(test)]
     pub fn tolerate_node_failures(&mut self) {
         self.tolerates_node_failures = true;

@@ -1,8 +1,8 @@
-//! The cores that hosts compute on: each host's own, or those of one machine that all hosts share, clients
-//! included (`profile.processors`).
+//! CPU cores. Either each host has separate cores, or all hosts, including clients, share the cores
+//! of one machine (`profile.processors`).
 //!
-//! A stopped process keeps its own cores and leaves shared ones to the others. Not modelled: a fault that
-//! steals from one host slows all hosts that share its cores.
+//! A stopped process leaves its dedicated cores idle, and frees shared cores for other hosts.
+//! Limitation: a fault that steals CPU time from one host slows all hosts that share its cores.
 
 use host::arm::{Done, Ticket};
 use host::unit::nanos;
@@ -13,7 +13,7 @@ use crate::profile::{Devices, Hardware};
 use crate::world::due::Due;
 use crate::world::scheduler::Scheduler;
 
-/// The bits of a key that hold the thread; the host is above them.
+/// The number of low bits of a key that hold the thread id. The higher bits hold the host.
 const THREAD_BITS: u32 = 16;
 
 fn key(host: usize, thread: u32) -> u32 {
@@ -23,7 +23,7 @@ fn key(host: usize, thread: u32) -> u32 {
 /// The cores of one machine.
 struct Machine {
     share: Share<u32>,
-    /// When its next event is scheduled.
+    /// The time of the machine's next scheduled event.
     armed: Option<Time>,
 }
 
@@ -71,14 +71,14 @@ impl Cores {
         }
     }
 
-    /// Like [`Cores::advance`], after a change that makes the scheduled event obsolete.
+    /// Like [`Cores::advance`], for use after a change that makes the scheduled event obsolete.
     pub fn rearm(&mut self, scheduler: &mut Scheduler, host: usize) {
         let machine = self.machine_of(host);
         self.machines[machine].armed = None;
         self.advance(scheduler, host);
     }
 
-    /// Queues `demand_ns` of work for a thread. The request completes when it is done.
+    /// Queues `demand_ns` of work for a thread. The request completes when the work is done.
     pub fn submit(
         &mut self,
         scheduler: &mut Scheduler,
@@ -100,7 +100,7 @@ impl Cores {
     pub fn cancel_thread(&mut self, now: Time, host: usize, thread: u32) {
         let key = key(host, thread);
         if self.shared {
-            // If the thread is frozen, it stays so.
+            // A frozen thread stays frozen.
             self.share(host).clear(now, key);
         } else {
             self.share(host).drop_keys(now, |other| other == key);
@@ -115,7 +115,7 @@ impl Cores {
         }
     }
 
-    /// Suspends the work of the host's `threads` threads, which keeps its progress.
+    /// Suspends the work of a host that has `threads` threads, without losing its progress.
     pub fn freeze(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
         let now = scheduler.now();
         if !self.shared {

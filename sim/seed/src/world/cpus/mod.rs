@@ -4,10 +4,12 @@
 //! holds the thread from its submission until its job has run, and meanwhile competes for the cores in quanta.
 //! `Thread::block` holds the thread without a core.
 //!
-//! A fault may stall one thread, or steal a share of the quanta. Whether a quantum is stolen is keyed by the
-//! line of the plan, the host, the thread's name and the quantum's number. A task that is woken in a stolen
-//! quantum waits for its end, and work runs at the share that is left. Of overlapping faults the greatest
-//! share counts. Not modelled: work that is preempted at a stolen quantum; which core a thread runs on.
+//! A fault can stall one thread, or steal a fraction of the quanta. The random choice to steal a
+//! quantum is keyed by the plan entry, the host, the thread's name and the quantum's number. A task
+//! that is woken in a stolen quantum waits until the quantum ends, and work runs at the remaining
+//! fraction of full speed. When faults overlap, the largest fraction applies.
+//!
+//! Not modelled: preemption of running work by a stolen quantum; the core that a thread runs on.
 
 mod cores;
 mod thread;
@@ -27,19 +29,19 @@ use crate::unsupported;
 use cores::Cores;
 use thread::Thread;
 
-/// CPU steal, as a fault causes it.
+/// The parameters of a CPU steal fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Steal {
-    /// The share of quanta that are stolen.
+    /// The fraction of quanta that are stolen.
     pub share: Ratio,
     pub quantum_ns: Time,
-    /// The key of its random streams.
+    /// The key of the fault's random streams.
     pub key: u64,
 }
 
 #[derive(Default)]
 struct HostThreads {
-    /// Those of the current boot, by id.
+    /// The threads of the current boot, indexed by id.
     threads: Vec<Thread>,
     steals: Overlaps<Steal>,
     /// The hashes of the names of stalled threads.
@@ -59,7 +61,7 @@ impl Cpus {
         Cpus { hosts, cores: Cores::new(&env.profile.hardware, env.hosts.len()) }
     }
 
-    /// The id of the host's thread with this name, which is created if there is none.
+    /// Returns the id of the host's thread with this name, creating the thread if needed.
     pub fn thread(&mut self, host: usize, name: &'static str) -> u32 {
         let threads = &mut self.hosts[host].threads;
         if let Some(id) = threads.iter().position(|thread| thread.name() == name) {
@@ -73,7 +75,8 @@ impl Cpus {
         self.hosts[host].threads[thread as usize].name()
     }
 
-    /// Whether the task may be polled now. If not, it is woken again when that may have changed.
+    /// Whether the task may be polled now. If not, the task is queued and woken again when it may
+    /// be able to run.
     #[inline]
     pub fn may_poll(&mut self, env: &mut Env, task: u64) -> bool {
         let host = env.scheduler.task(task).host();
@@ -151,12 +154,13 @@ impl Cpus {
         thread.hold(current);
     }
 
-    /// Drops the work of a hold that its task has given up.
+    /// Drops the CPU work of a hold that its task has abandoned.
     pub(super) fn cancel_work(&mut self, env: &mut Env, host: usize, thread: u32, ticket: Ticket) {
         self.cores.cancel(&mut env.scheduler, host, thread, ticket);
     }
 
-    /// Ends up to `count` holds of a task. After the last, its work is dropped and other tasks may run.
+    /// Releases up to `count` of a task's holds. Releasing the last one drops the thread's work and
+    /// lets other tasks run.
     pub(super) fn release(&mut self, env: &mut Env, host: usize, id: u32, task: u64, count: u32) {
         let thread = &mut self.hosts[host].threads[id as usize];
         if thread.release(task, count) {
@@ -178,7 +182,7 @@ impl Cpus {
         }
     }
 
-    /// Suspends the host's work, which keeps its progress. Calls nest.
+    /// Suspends the host's CPU work without losing its progress. Calls nest.
     pub(super) fn freeze(&mut self, env: &mut Env, host: usize) {
         self.cores.freeze(&mut env.scheduler, host, self.hosts[host].threads.len() as u32);
     }
@@ -225,7 +229,7 @@ impl Cpus {
         self.cores.set_speed(&mut env.scheduler, host, 1_000_000_u32.saturating_sub(stolen));
     }
 
-    /// No task of the thread with this name is polled, in this boot or a later one.
+    /// Stops polling the tasks of the thread called `name`, in this boot and later ones.
     pub fn stall_thread(&mut self, host: usize, line: usize, name: &str) {
         self.hosts[host].stalls.put(line, xxh3_64(name.as_bytes()));
     }
@@ -242,7 +246,7 @@ impl Cpus {
     }
 }
 
-/// The end of the current quantum, if it is stolen from the thread.
+/// Returns the end of the current quantum, if the quantum is stolen from the thread.
 fn stolen_until(env: &Env, steals: &Overlaps<Steal>, host: usize, thread: &Thread) -> Option<Time> {
     let steal = steals.all().max()?;
     let quantum = env.now() / steal.quantum_ns;

@@ -1,11 +1,12 @@
 //! A thread of a host: the task that holds it, the tasks that wait for it, and its wake-up latency.
 //!
-//! An idle thread takes `profile.thread_wake` to start what another thread hands to it. A task that the
-//! kernel wakes (for a message, an fsync, a timer) does not pay that: those times are measured from task to
-//! task and include it. A thread that ran less than the median latency ago is not idle.
+//! An idle thread takes `profile.thread_wake` to start a task that another thread has woken. This
+//! latency does not apply to a task that the kernel wakes (for a message, an fsync or a timer),
+//! because those times are measured from task to task and already include it. A thread that ran
+//! less than the median latency ago is not idle.
 //!
-//! Each wake-up is sampled by host, thread, virtual millisecond and ordinal. Not modelled: threads that wake
-//! at the same time do not compete for cores.
+//! Each wake-up's sample is keyed by host, thread, virtual millisecond and ordinal. Not modelled:
+//! competition for cores between threads that wake at the same time.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -15,15 +16,15 @@ use crate::ready::Runner;
 use crate::world::env::Env;
 use crate::world::scheduler::Scheduler;
 
-/// A thread.
+/// A simulated thread.
 #[derive(Default)]
 pub(super) struct Thread {
     name: &'static str,
-    /// The task that holds it, and how many holds that task has.
+    /// The task that holds the thread, and its number of holds.
     holder: Option<(u64, u32)>,
     /// Tasks that were woken and could not run.
     queue: Vec<u64>,
-    /// When it last ran, or will have woken up.
+    /// When the thread last ran, or when its current wake-up completes.
     awake_at: Time,
     jitter: Weather,
 }
@@ -60,7 +61,7 @@ impl Thread {
         self.holder.take_if(|(_, holds)| *holds == 0).is_some()
     }
 
-    /// Makes the task wait for this thread. Returns whether it did not wait already.
+    /// Queues the task on this thread. Returns false if it was already queued.
     pub fn enqueue(&mut self, scheduler: &mut Scheduler, task: u64) -> bool {
         let is_new = !scheduler.task_mut(task).set_queued(true);
         if is_new {
@@ -86,7 +87,7 @@ impl Thread {
         }
     }
 
-    /// If the thread has to wake up before it can poll the task, returns when it will have.
+    /// Returns when the thread's wake-up completes, or `None` if it can poll the task immediately.
     pub fn wake_up(&mut self, env: &mut Env, host: usize, task: u64) -> Option<Time> {
         let now = env.now();
         let latency = &env.profile.hardware.thread_wake;

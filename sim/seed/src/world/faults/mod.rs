@@ -1,9 +1,10 @@
-//! The accounting of faults: what each line of the plan has done, what it waits for, and which hosts
-//! `[tolerates]` has spared.
+//! Fault accounting: the effects of each planned fault, the triggers that are pending, and the
+//! hosts that were skipped to stay within `[tolerates]`.
 //!
-//! What a fault does to a link, a disk, a core or a clock is state of that resource's owner, kept under the
-//! fault's line. A line removes only its own entry, so lines may end in any order. An effect (a dropped
-//! message, a refused write, a wrong reading) is counted for the latest line that acts on the resource.
+//! A fault's effect on a link, disk, core or clock is stored in that resource's component, keyed by
+//! the fault's index in the plan (`plan_entry`). A fault removes only its own state, so faults may
+//! end in any order. An effect (a dropped message, a failed write, a wrong clock reading) is
+//! attributed to the most recent fault on the resource.
 
 mod strikes;
 mod triggers;
@@ -24,19 +25,20 @@ use triggers::Moments;
 pub use triggers::{EACH, Trigger};
 pub use urges::{Urge, Urges};
 
-/// The state of the plan's lines.
+/// The state of the planned faults.
 #[derive(Default)]
 pub(crate) struct Faults {
-    /// By line, with one spare entry.
+    /// The number of effects of each plan entry, plus one spare slot.
     effects: Vec<u64>,
-    /// For lines that were active when the run branched: the random streams until then.
+    /// For each fault that was active when the run branched, the random streams from before the
+    /// branch.
     began_under: BTreeMap<usize, Draws>,
     strikes: Strikes,
     moments: Moments,
     tolerance: Tolerance,
-    /// The line, the host that it spared, and the budget that was used up.
+    /// The skipped hosts, as (plan entry, host, exhausted budget).
     spared: Vec<(usize, usize, Budget)>,
-    /// By host.
+    /// The active retry hints, indexed by host.
     urges: Vec<Overlaps<Urge>>,
     injected_bugs: Vec<String>,
 }
@@ -53,7 +55,7 @@ impl Faults {
         Faults { effects, urges, tolerance, injected_bugs, ..Faults::default() }
     }
 
-    /// Makes room for lines that are not in the plan.
+    /// Resizes the effect counters, so that tests can use entries that are not in the plan.
     #[cfg(test)]
     pub fn set_lines(&mut self, lines: usize) {
         self.effects = vec![0; lines + 1];
@@ -64,7 +66,7 @@ impl Faults {
         self.effects[line] += count;
     }
 
-    /// Counts one effect for the line, if there is one.
+    /// Counts one effect for the plan entry, if one is given.
     #[inline]
     pub(super) fn count_effect(&mut self, line: Option<usize>) {
         if let Some(line) = line {
@@ -84,17 +86,18 @@ impl Faults {
         self.injected_bugs.iter().any(|bug| bug == name)
     }
 
-    /// The run branches off `draws` while these lines are active.
+    /// Records that the run branches from `streams` while the `active` plan entries are in effect.
     pub fn branch(&mut self, active: impl Iterator<Item = usize>, draws: Draws) {
         self.began_under = active.map(|line| (line, draws)).collect();
     }
 
-    /// The random streams under which the line began, if the run has branched since.
+    /// The random streams that were in use when the fault began, if the run has branched since.
     pub fn began_under(&self, line: usize) -> Option<Draws> {
         self.began_under.get(&line).copied()
     }
 
-    /// Charges the host to a budget of `[tolerates]`. If there is no room, records that the line spared it.
+    /// Charges the host to a `[tolerates]` budget. If the budget is exhausted, records that the
+    /// fault skipped the host and returns false.
     pub fn admit(&mut self, line: usize, host: usize, budget: Budget) -> bool {
         let admitted = match budget {
             Budget::Damages => self.tolerance.admits_damage(host),
@@ -106,7 +109,7 @@ impl Faults {
         admitted
     }
 
-    /// The hosts that the line spared, each with the budget that was used up.
+    /// The hosts that the fault skipped, each with the budget that was exhausted.
     pub fn spared_by(&self, line: usize) -> impl Iterator<Item = (usize, Budget)> {
         let own = self.spared.iter().filter(move |(owner, ..)| *owner == line);
         own.map(|(_, host, budget)| (*host, *budget))
@@ -124,28 +127,31 @@ impl Faults {
         self.urges[host].take(line);
     }
 
-    /// What the client on this host is urged to do. Asking counts as an effect.
+    /// Returns the combined retry hints for the client on `host`. The call counts as an effect.
     pub fn follow_urges(&mut self, host: usize) -> Urges {
         self.count_effect(self.urges[host].latest());
         Urges::of(self.urges[host].all())
     }
 
-    /// Makes the line fire at each occurrence of its event. `key` is the key of its random streams.
+    /// Makes the fault fire at each occurrence of its trigger event. `key` is the key of its random
+    /// streams.
     pub fn strike_each(&mut self, line: usize, key: u64, each: Each) {
         self.strikes.listen(line, key, each);
     }
 
-    /// The strikes so far. Each is a line of its own, after those of the plan.
+    /// The firings of repeating faults so far. Each has its own plan entry index, after the plan's
+    /// entries.
     pub fn strikes(&self) -> &[Strike] {
         self.strikes.made()
     }
 
-    /// Whether strikes have taken the place of the line.
+    /// Whether this repeating fault has fired, so that its firings replace its plan entry.
     pub fn has_struck(&self, line: usize) -> bool {
         self.strikes().iter().any(|strike| strike.of == line)
     }
 
-    /// What to schedule now that the event of `line` has happened on `host`. The error describes a livelock.
+    /// Returns the event to schedule now that the trigger of `plan_entry` has occurred on `host`.
+    /// The error describes a livelock.
     pub(super) fn on_trigger(
         &mut self,
         draws: &Draws,
@@ -164,32 +170,32 @@ impl Faults {
         Ok(Some((from + after, EngineEvent::Fire { line, there })))
     }
 
-    /// Adds a trigger that waits for a [`Moment`].
+    /// Adds a trigger that waits for a [`DiskEvent`].
     pub fn await_moment(&mut self, trigger: Trigger) {
         self.moments.listen(trigger);
     }
 
-    /// No trigger that waits for a moment fires from now on.
+    /// Prevents all pending disk triggers from firing.
     pub fn stop_awaiting_moments(&mut self) {
         self.moments.clear();
     }
 
-    /// The triggers whose moment has not come.
+    /// The disk triggers whose event has not occurred.
     pub fn awaiting_moments(&self) -> impl Iterator<Item = &Trigger> {
         self.moments.waiting()
     }
 
-    /// Records all moments from now on.
+    /// Records all disk events from now on.
     pub fn record_moments(&mut self) {
         self.moments.record();
     }
 
-    /// The recorded moments: the time from which delays count, the host, and the moment's name.
+    /// The recorded disk events, as (start time of trigger delays, host, event name).
     pub fn recorded_moments(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
         self.moments.seen()
     }
 
-    /// The lines that a moment triggers, with their delays.
+    /// Returns the plan entries that a disk event triggers, with their delays.
     pub(super) fn on_moment(
         &mut self,
         moment: Moment,

@@ -1,48 +1,53 @@
-//! Lines of the plan that strike at each occurrence of an event. Such a line waits for as long as the load
-//! lasts, and each occurrence makes another line of it: with a delay of its own, hosts that are chosen then,
-//! and an end of its own. So strikes overlap as any two lines do: an occurrence that comes while an earlier
-//! strike still lasts strikes too, and so does one that the fault itself brought about.
+//! Planned faults that fire at each occurrence of an event.
 //!
-//! A fault whose very act is its event would strike for ever at one instant; that run ends as a livelock.
-//! Left out: parameters and lengths that differ from strike to strike; a seed draws them once for the line.
+//! Such a fault stays armed for the whole load phase. Each occurrence creates a new plan entry (a
+//! firing) with a separate delay, choice of hosts and end time. Firings therefore overlap like any
+//! two faults. An occurrence fires even while an earlier firing is active, and even if the fault
+//! itself caused the occurrence.
+//!
+//! A fault that immediately emits its own trigger event would fire endlessly at one instant. Such a
+//! run ends as a livelock.
+//!
+//! Not supported: parameters and durations that differ between firings. A seed samples them once
+//! per fault.
 
 use crate::Time;
 use crate::draw::Draws;
 
-/// So many strikes at one instant have set each other off.
+/// This many firings at one instant are treated as a livelock.
 const AT_ONCE: usize = 1_000;
 
-/// How a line strikes at each occurrence.
+/// The settings of a fault that fires at each occurrence of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Each {
-    /// How often at most.
+    /// The maximum number of firings.
     pub times: u64,
-    /// How long after the event: at least, and at most.
+    /// The minimum and maximum delay after the event.
     pub after: (Time, Time),
 }
 
-/// One strike of such a line.
+/// One firing of a repeating fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Strike {
-    /// The line.
+    /// The plan entry of the repeating fault.
     pub of: usize,
-    /// Which occurrence, counted from 1.
+    /// Which occurrence of the event caused this firing (1 = first).
     pub nth: u64,
-    /// How long after it.
+    /// The delay after the event.
     pub after: Time,
     at: Time,
 }
 
-/// Lines that strike at each occurrence, what their draws are keyed by, and what they have done.
+/// The repeating faults, each with the key of its random streams, and their firings.
 #[derive(Debug, Default)]
 pub(super) struct Strikes {
     each: Vec<(usize, u64, Each)>,
-    /// In order; each is a line of its own, after those of the plan.
+    /// All firings in order. Each has its own plan entry index, after the plan's entries.
     made: Vec<Strike>,
 }
 
 impl Strikes {
-    /// A line strikes from now on.
+    /// Registers a repeating fault.
     pub fn listen(&mut self, line: usize, key: u64, each: Each) {
         self.each.push((line, key, each));
     }
@@ -51,13 +56,13 @@ impl Strikes {
         &self.made
     }
 
-    /// Whether the line strikes at each occurrence of its event.
+    /// Whether the fault fires at each occurrence of its event.
     pub fn repeats(&self, line: usize) -> bool {
         self.each.iter().any(|(of, ..)| *of == line)
     }
 
-    /// Adds a strike for an occurrence at `at` and returns its delay, unless the line has struck often enough.
-    /// The error describes a livelock.
+    /// Adds a firing for an occurrence at `at` and returns its delay. Returns `None` if the fault
+    /// has reached its maximum number of firings. The error describes a livelock.
     pub fn strike(
         &mut self,
         draws: &Draws,
@@ -73,7 +78,7 @@ impl Strikes {
             return Ok(None);
         }
         if made.len() >= AT_ONCE && made[made.len() - AT_ONCE].at == at {
-            return Err("a fault that waits for its own act strikes for ever");
+            return Err("a fault triggers itself and fires in an endless loop");
         }
         let after = draws.stream("strike", key, nth).between(each.after.0, each.after.1);
         made.push(Strike { of, nth, after, at });

@@ -1,36 +1,40 @@
-//! Moments that a trigger can wait for and that are no facts: a sync of a file or of the folder has
-//! completed, a file was renamed. There are thousands of them in a run and no check wants them, so they are
-//! counted here and only while a trigger listens; to everybody else they cost a branch. A run with a whole
-//! trace writes them down beside it, for `shrink` looks there for an event that says when a fault acts.
+//! Triggers, and the disk events that they can wait for: a completed fsync of a file or the
+//! directory, or a rename.
 //!
-//! A line that waits for a sync with no delay acts after the disk has done it and before the node learns of
-//! it. Replayed from an artifact it is due at that time, and what completes then comes before it: acts of
-//! the plan are the last of their instant. A rename is the node's own doing, so a nanosecond lies between.
+//! A run has thousands of disk events and no check needs them, so they are not in the history. They
+//! are counted here, and only while a trigger is waiting. Otherwise they cost one branch. A run
+//! with a full trace records them alongside the trace, because `shrink` searches it for an event
+//! that can trigger a fault.
 //!
-//! Source: CrashMonkey and ALICE; nearly all crash bugs of file systems strike right after such a call.
+//! A fault that waits for an fsync with no delay fires after the disk completes the fsync and
+//! before the node sees the result. When replayed from an artifact, the fault is due at that same
+//! time. The fsync still completes first, because planned faults fire last within an instant. A
+//! rename is performed by the node itself, so the fault follows it by one nanosecond.
+//!
+//! Source: CrashMonkey and ALICE. Nearly all file system crash bugs occur right after such a call.
 
 use crate::Time;
 
-/// A trigger of the plan that waits for an event.
+/// Fires a planned fault when an event occurs.
 #[derive(Debug)]
 pub struct Trigger {
-    /// The line of the plan.
+    /// The index of the fault in the plan.
     pub line: usize,
-    /// The event's word.
+    /// The name of the event.
     pub word: String,
-    /// On which host; any if nothing is said.
+    /// The host on which the event must occur, or `None` for any host.
     pub on: Option<usize>,
-    /// How many of them still have to happen; `EACH` stays.
+    /// The number of occurrences left until the fault fires. `EACH` is never decremented.
     pub left: u64,
-    /// How long after it the line acts.
+    /// The delay between the event and the fault.
     pub after: Time,
 }
 
-/// In place of a number: every occurrence.
+/// The occurrence count that means "fire at every occurrence".
 pub const EACH: u64 = u64::MAX;
 
 impl Trigger {
-    /// Whether the line acts on such an event of that host, which counts if it is one of those.
+    /// Counts an event if it matches this trigger. Returns whether the fault fires now.
     pub(crate) fn hears(&mut self, host: usize, word: &str) -> bool {
         if self.left == 0 || self.on.is_some_and(|on| on != host) || self.word != word {
             return false;
@@ -42,22 +46,22 @@ impl Trigger {
     }
 }
 
-/// What has just happened on a disk.
+/// A disk operation that has just completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moment {
-    /// The sync of a file.
+    /// An fsync of a file.
     Synced,
-    /// The sync of the folder.
+    /// An fsync of the directory.
     DirSynced,
-    /// A file has another name.
+    /// A rename of a file.
     Renamed,
 }
 
 impl Moment {
-    /// The words that a trigger can wait for.
+    /// The event names that a trigger can wait for, in variant order.
     pub const WORDS: &'static [&'static str] = &["synced", "dir_synced", "renamed"];
 
-    /// How long after the moment the delays of its triggers start.
+    /// The time between the event and the start of its triggers' delays.
     pub fn delay_ns(self) -> Time {
         u64::from(self == Moment::Renamed)
     }
@@ -67,51 +71,52 @@ impl Moment {
     }
 }
 
-/// Triggers that listen for moments: the plan's own, so they are there during the load only. And moments
-/// that are written down, if the run has a whole trace.
+/// The plan's triggers that wait for disk events, which are active only during the load phase. Also
+/// records the disk events if the run has a full trace.
 #[derive(Debug, Default)]
 pub(super) struct Moments {
     listening: Vec<Trigger>,
-    /// Those that listened in vain.
+    /// Triggers that were disabled before they fired.
     past: Vec<Trigger>,
-    /// From when delays count, host, moment.
+    /// The recorded events, as (start time of trigger delays, host, event).
     seen: Option<Vec<(Time, usize, Moment)>>,
 }
 
 impl Moments {
-    /// Writes moments down from now on.
+    /// Starts recording disk events.
     pub fn record(&mut self) {
         self.seen = Some(Vec::new());
     }
 
-    /// Records a moment, if moments are recorded.
+    /// Records a disk event, if recording is on.
     pub fn note(&mut self, moment: Moment, host: usize, from: Time) {
         if let Some(seen) = &mut self.seen {
             seen.push((from, host, moment));
         }
     }
 
-    /// What was written down: from when delays count, host, word.
+    /// The recorded events, as (start time of trigger delays, host, event name).
     pub fn seen(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
         self.seen.iter().flatten().map(|(at, host, moment)| (*at, *host, moment.word()))
     }
 
-    /// A line of the plan listens.
+    /// Adds a trigger that waits for a disk event.
     pub fn listen(&mut self, trigger: Trigger) {
         self.listening.push(trigger);
     }
 
-    /// Nobody listens any more.
+    /// Disables all active triggers.
     pub fn clear(&mut self) {
         self.past.append(&mut self.listening);
     }
 
-    /// Those whose moment has not come.
+    /// The triggers whose event has not occurred.
     pub fn waiting(&self) -> impl Iterator<Item = &Trigger> {
         self.past.iter().chain(&self.listening)
     }
 
-    /// Who acts on that moment: (line, delay). They listen no more.
+    /// Returns the (plan entry, delay) of each trigger that fires on this event, and removes the
+    /// triggers that have no occurrences left.
     pub fn due(&mut self, moment: Moment, host: usize) -> Vec<(usize, Time)> {
         let mut due = Vec::new();
         self.listening.retain_mut(|trigger| {
@@ -133,13 +138,13 @@ mod tests {
     }
 
     #[test]
-    fn words_name_their_moments() {
+    fn names_match_their_events() {
         let all = [Moment::Synced, Moment::DirSynced, Moment::Renamed];
         assert_eq!(all.map(Moment::word), *Moment::WORDS);
     }
 
     #[test]
-    fn the_right_moment_on_the_right_host_is_counted_and_acts_once() {
+    fn trigger_counts_matching_events_and_fires_once() {
         let mut moments = Moments::default();
         moments.listen(trigger(0, "synced", None, 2));
         moments.listen(trigger(1, "synced", Some(1), 1));

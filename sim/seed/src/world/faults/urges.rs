@@ -1,33 +1,35 @@
-//! To what faults urge clients: to ask again sooner, or twice. An urge changes nothing by itself; a load that
-//! asks for it follows it, as clients do whose settings say so. Of several the most impatient counts.
-//! Left out: urging nodes.
+//! Retry hints: faults that make clients retry sooner or send requests twice.
+//!
+//! A hint changes nothing by itself. A workload has to query the hints and apply them, and then
+//! behaves like a client configured that way. When hints overlap, the shortest time applies. Not
+//! supported: hints for nodes.
 
 use std::time::Duration;
 
-/// What a fault urges a client to, for as long as it lasts.
+/// The retry behaviour that one fault requests from a client while the fault is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urge {
-    /// Wait no longer than this for an answer, and then ask again at once.
+    /// Use a short response timeout, and retry immediately when it expires.
     Hurry {
-        /// How long to wait.
+        /// The response timeout.
         within: Duration,
     },
-    /// Send every request twice, under one number.
+    /// Send every request twice, with the same request number.
     Repeat {
-        /// How long after the first.
+        /// The delay between the two copies.
         after: Duration,
-        /// Whether the second goes to another node.
+        /// Whether the second copy goes to a different node.
         elsewhere: bool,
     },
 }
 
-/// What all faults together urge a client to.
+/// The combined retry hints of all faults that are active on a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Urges {
-    /// The shortest time that it is to wait for an answer before it asks again at once.
+    /// The shortest requested response timeout. The client retries immediately when it expires.
     pub hurry: Option<Duration>,
-    /// Send every request twice: how long after the first, the shortest counts, and whether to another
-    /// node.
+    /// If set, send every request twice. Holds the shortest requested delay between the copies, and
+    /// whether the second copy goes to a different node.
     pub repeat: Option<(Duration, bool)>,
 }
 

@@ -1,7 +1,8 @@
-//! How connections end: half-close, abort, reset, and the end of their process.
+//! Closing connections: half-close, abort, reset and process exit.
 //!
-//! A reset travels after what was sent before it. If the link is cut or a middlebox has forgotten the
-//! connection, the reset is lost, and the peer stays half-open until it sends or times out.
+//! A reset arrives after the data that was sent before it. If the link is partitioned or a
+//! middlebox has forgotten the connection, the reset is lost, and the peer stays half-open until it
+//! sends or times out.
 //!
 //! Not modelled: lingering.
 
@@ -64,14 +65,15 @@ impl Network {
         }
     }
 
-    /// Schedules the arrival of one of the kernel's own packets, after all that the endpoint sent before.
+    /// Schedules the arrival of a control packet (FIN or reset), after everything that the endpoint
+    /// sent earlier.
     pub(super) fn send_control(&mut self, env: &mut Env, end: usize, arrival: NetworkEvent) {
         let e = &self.ends[end];
         let at = env.now() + self.links[e.route()].latency(env, e.route());
         env.scheduler.schedule(at.max(e.last_arrival), arrival);
     }
 
-    /// Tells the peer that this endpoint is gone.
+    /// Sends a reset to the endpoint's peer.
     pub(super) fn send_reset(&mut self, env: &mut Env, end: usize) {
         if !self.is_carried(env, end) {
             return;
@@ -90,7 +92,7 @@ impl Network {
         }
     }
 
-    /// Drops all that the endpoint has queued, and fails its present and future requests.
+    /// Drops the endpoint's queued data, and fails its pending and future requests with `kind`.
     pub(super) fn fail(&mut self, env: &mut Env, end: usize, kind: ErrorKind) {
         self.schedule_replay(env, end);
         let e = &mut self.ends[end];
@@ -98,7 +100,7 @@ impl Network {
         e.readable = 0;
         let (senders, unsent): (Vec<_>, Vec<_>) = e.send_queue.drain(..).unzip();
         for packet in e.retransmit_queue.drain(..).chain(unsent) {
-            show_step(env, &packet, Step::Lost("its connection ended before it got through"));
+            show_step(env, &packet, Step::Lost("the connection closed before delivery"));
             self.buffered_bytes -= packet.bytes();
         }
         env.observation.never_read(env.now(), end, e.inbox.len());
@@ -108,7 +110,7 @@ impl Network {
         }
     }
 
-    /// Closes all sockets of a host. A machine that loses power sends no resets.
+    /// Closes all sockets of a host. A host that loses power sends no resets.
     pub(in crate::world) fn end_process(&mut self, env: &mut Env, host: usize, send_resets: bool) {
         self.listeners.retain(|key, _| key.0 != host);
         for end in 0..self.ends.len() {

@@ -1,7 +1,8 @@
-//! Listening and connecting: a SYN travels to the other machine, and its answer travels back.
+//! Listening and connecting: the exchange of SYN and SYN-ACK.
 //!
-//! A machine whose process is dead, or does not listen, refuses. One without power, or behind a cut link, is
-//! silent, and the SYN is retransmitted with exponential backoff until the caller's timeout.
+//! A host whose process is dead or not listening refuses the connection. A host without power or
+//! behind a partitioned link does not respond, and the SYN is retransmitted with exponential
+//! backoff until the caller's timeout.
 //!
 //! Not modelled: bounded backlogs, ephemeral ports, simultaneous opens.
 
@@ -23,7 +24,7 @@ use crate::world::env::Env;
 use crate::world::packet::{Port, Syn};
 use crate::world::scheduler::Waits;
 
-/// The port that `HOST:0/udp` names.
+/// The internal port number of `HOST:0/udp`.
 const FIRST_DATAGRAM_PORT: Port = 1 << 16;
 
 fn resolve(env: &Env, addr: &Addr) -> Result<(usize, Port)> {
@@ -37,13 +38,13 @@ fn resolve(env: &Env, addr: &Addr) -> Result<(usize, Port)> {
     }
 }
 
-/// The wait before a SYN or its answer is retransmitted. No round-trip time is known yet.
+/// Returns the delay before a SYN or SYN-ACK is retransmitted. No round-trip time is known yet.
 fn handshake_backoff(env: &Env, attempt: u32) -> Time {
     let hardware = &env.profile.hardware;
     doubled(nanos(hardware.link_retransmit_dial), nanos(hardware.link_retransmit_max), attempt)
 }
 
-/// The answer to a dial or an accept.
+/// Builds the result of a successful connect or accept.
 fn connection(env: &Env, end: usize, peer_host: usize) -> Result<Done> {
     Ok(Done::Conn(end as u64, env.hosts[peer_host].name().to_string()))
 }
@@ -86,7 +87,7 @@ impl Network {
         let found =
             self.listeners.iter().find(|(key, listener)| key.0 == host && listener.id == id);
         if let Some(key) = found.map(|(key, _)| *key) {
-            let listener = self.listeners.remove(&key).expect("found");
+            let listener = self.listeners.remove(&key).expect("the listener was just found");
             for end in listener.backlog {
                 self.close(env, end, Close::Abort);
             }
@@ -147,7 +148,8 @@ impl Network {
         self.send_syn_ack(env, ticket, end, 0);
     }
 
-    /// Makes a connection and passes it to the listener, which must exist. Returns the dialler's endpoint.
+    /// Creates a connection and passes it to the listener, which must exist. Returns the connecting
+    /// side's endpoint.
     pub(super) fn connect(
         &mut self,
         env: &mut Env,
@@ -169,7 +171,10 @@ impl Network {
                 ..Endpoint::default()
             });
         }
-        let listener = self.listeners.get_mut(&(to, port)).expect("a listener");
+        let listener = self
+            .listeners
+            .get_mut(&(to, port))
+            .expect("the caller checked that the host is listening");
         match listener.acceptors.pop_front() {
             Some(acceptor) => env.scheduler.complete(acceptor, connection(env, accepted, from)),
             None => listener.backlog.push_back(accepted),
@@ -177,7 +182,7 @@ impl Network {
         dialled
     }
 
-    /// Sends the answer to the dialler's endpoint `end`.
+    /// Sends the SYN-ACK to the connecting side's endpoint `end`.
     fn send_syn_ack(&mut self, env: &mut Env, ticket: Ticket, end: usize, attempt: u32) {
         let back = (self.ends[end].peer_host, self.ends[end].host);
         let (delay, attempt) = if self.is_reachable(env, back) {

@@ -14,14 +14,14 @@ use crate::observe::{Seen, Step};
 use crate::world::env::Env;
 use crate::world::packet::{Packet, Port};
 
-/// What a connection has sent, kept so that a fault can replay it.
+/// The messages sent on a connection, saved so that a fault can replay them.
 pub(super) struct Replay {
     pub port: Port,
     pub messages: Vec<(Class, Chunks)>,
     pub line: usize,
-    /// How long after the end of the connection it arrives.
+    /// The delay between the end of the connection and the arrival of the replay.
     pub after: Time,
-    /// The connection has ended unanswered.
+    /// The connection has ended without a response, and the replay is scheduled.
     pub scheduled: bool,
 }
 
@@ -33,19 +33,20 @@ pub(super) struct Endpoint {
     pub peer: usize,
     pub peer_host: usize,
     pub style: Style,
-    /// Counts the connections that its dialler has made to that host.
+    /// The connection's sequence number among those that the connecting host has opened to the
+    /// listening host.
     pub number: u64,
-    /// Faults under which a middlebox has forgotten this connection.
+    /// The faults that make a middlebox forget this connection.
     pub forgotten: Overlaps<()>,
     pub replay: Option<Box<Replay>>,
-    /// The process that owned it is gone.
+    /// The process that owned the socket has ended.
     pub dead: bool,
     pub error: Option<ErrorKind>,
 
     pub inbox: VecDeque<Chunks>,
-    /// The number of messages in the inbox that a slow reader has reached.
+    /// The number of messages in the inbox that a slow reader may already read.
     pub readable: usize,
-    /// When the node last read a message, or the first of those in the inbox arrived.
+    /// When the node last read a message, or when the first message in the inbox arrived.
     pub unread_since: Time,
     pub eof: bool,
     pub receiver: Option<Ticket>,
@@ -54,26 +55,26 @@ pub(super) struct Endpoint {
     pub write_closed: bool,
     /// Packets that wait for the window, with the requests that sent them.
     pub send_queue: VecDeque<(Option<Ticket>, Packet)>,
-    /// A packet that was lost, and all that follow it.
+    /// A lost packet and all packets that follow it.
     pub retransmit_queue: VecDeque<Packet>,
     pub retransmitting_since: Time,
     pub retransmissions: u32,
     /// `TCP_USER_TIMEOUT`, if the node has set it.
     pub user_timeout: Option<Time>,
     pub probing_window: bool,
-    /// Bytes that were sent and that the peer's node has not read.
+    /// Bytes that were sent and that the peer's node has not read yet.
     pub in_flight: u64,
-    /// When the last packet that it sent arrives.
+    /// The arrival time of the last packet that this endpoint sent.
     pub last_arrival: Time,
 }
 
 impl Endpoint {
-    /// The link that it sends over.
+    /// The link that this endpoint sends over.
     pub fn route(&self) -> Route {
         (self.host, self.peer_host)
     }
 
-    /// Whether its process lives and it has no error.
+    /// Whether the socket's process is alive and the socket has no error.
     pub fn is_intact(&self) -> bool {
         !self.dead && self.error.is_none()
     }
@@ -91,12 +92,12 @@ impl Endpoint {
         self.in_flight == 0 || self.in_flight + bytes <= env.profile.hardware.link_window.0
     }
 
-    /// For how long it retransmits before it gives up.
+    /// How long the endpoint retransmits before the connection times out.
     pub fn timeout_ns(&self, env: &Env) -> Time {
         self.user_timeout.unwrap_or(nanos(env.profile.hardware.link_give_up))
     }
 
-    /// Makes the packet for a message that it sends, and shows that to the observer.
+    /// Builds the packet for an outgoing message, and reports the send to the observer.
     #[inline]
     pub fn packet(&self, env: &mut Env, class: Class, body: Chunks) -> Packet {
         let mut number = 0;
@@ -108,7 +109,7 @@ impl Endpoint {
     }
 }
 
-/// Shows the observer what becomes of a message.
+/// Reports a step in a message's delivery to the observer.
 #[inline]
 pub(super) fn show_step(env: &Env, packet: &Packet, step: Step) {
     if let Packet::Message(_, _, frame) = *packet {

@@ -1,7 +1,7 @@
-//! One directed link: its model, its jitter, and the faults on it, each under its line of the plan.
+//! One directed link: its model, its jitter and its faults, keyed by plan entry.
 //!
-//! Latencies add up; of losses and bandwidths the worst counts. Not modelled: loss of the kernels' own packets
-//! (connection requests, resets).
+//! When faults overlap, latencies add up, and the highest loss and the lowest bandwidth apply. Not
+//! modelled: loss of control packets (connection requests, resets).
 
 use std::collections::VecDeque;
 
@@ -14,47 +14,48 @@ use crate::model::overlaps::Overlaps;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
 
-/// The bytes of headers that a packet costs on the link besides its payload.
+/// The header overhead of each packet, in bytes.
 const HEADER_BYTES: u64 = 70;
 
 /// The sending and the receiving host.
 pub(super) type Route = (usize, usize);
 
-/// How a fault slows a link.
+/// The extra latency and the bandwidth limit that a fault puts on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slowdown {
     pub adds_ns: u64,
-    /// Zero leaves the bandwidth as it is.
+    /// The bandwidth limit, or zero for no limit.
     pub bandwidth: Rate,
 }
 
-/// What a fault does to a share of the messages.
+/// The effect that a fault has on a fraction of a link's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MessageFaultKind {
-    /// They arrive a second time, at most `within_ns` later.
+    /// Affected messages arrive a second time, at most `within_ns` later.
     Duplicate { share: Ratio, within_ns: u64 },
-    /// They arrive at most `by_ns` late.
+    /// Affected messages arrive at most `by_ns` late.
     Delay { share: Ratio, by_ns: u64 },
-    /// A byte changes. The link layer's checksum catches the share `caught` of these.
+    /// One byte of each affected message changes. The link layer's checksum detects the fraction
+    /// `caught` of these.
     Corrupt { share: Ratio, caught: Ratio },
-    /// Those of a class, as `Network::class_id` numbers it, are dropped.
+    /// Affected messages of one class are dropped. `class` is an id from `Network::class_id`.
     Drop { class: usize, share: Ratio },
 }
 
-/// A fault on single messages.
+/// A fault that affects individual messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MessageFault {
     pub line: usize,
-    /// The key of its random streams.
+    /// The key of the fault's random streams.
     pub key: u64,
     pub kind: MessageFaultKind,
 }
 
-/// What a link holds until a fault releases it.
+/// A packet or reset that stays on a held link until the fault releases it.
 pub(super) enum Parked {
-    /// A packet that this endpoint sent.
+    /// A packet, with the endpoint that sent it.
     Packet(usize, Packet),
-    /// A reset that this endpoint sent.
+    /// A reset, with the endpoint that sent it.
     Reset(usize),
 }
 
@@ -66,17 +67,17 @@ pub(super) struct Link {
     cuts: Overlaps<()>,
     holds: Overlaps<()>,
     parked: VecDeque<Parked>,
-    /// Faults under which a middlebox has forgotten the connections that existed.
+    /// The faults that make a middlebox forget the connections that existed when they began.
     forgets: Overlaps<()>,
     slowdowns: Overlaps<Slowdown>,
-    /// The share that is lost, and until when.
+    /// The loss rate and the end time of each loss fault.
     losses: Overlaps<(Ratio, Time)>,
     message_faults: Overlaps<MessageFault>,
-    /// The millisecond and the ordinal of the last message under such faults.
+    /// The millisecond and the ordinal of the last message sent during a message fault.
     last_message: (u64, u64),
 }
 
-/// Traffic. `route` is this link's own.
+/// Traffic. `route` is always this link's own route.
 impl Link {
     pub fn new(law: LinkLaw) -> Link {
         Link {
@@ -108,14 +109,14 @@ impl Link {
         self.jitter.draw(&env.draws, "link", env.hosts.link_identity(route), env.now())
     }
 
-    /// Samples the latency of one of the kernels' own packets.
+    /// Samples the latency of a control packet.
     pub fn latency(&mut self, env: &Env, route: Route) -> Time {
         let sample = self.sample(env, route);
         self.model.law.latency.at(sample) + self.model.extra_latency_ns
     }
 
-    /// Sends a packet of a stream, which is retransmitted while it is lost. `None` if that would take
-    /// `timeout_ns` or longer.
+    /// Sends a stream packet, retransmitting it for as long as it is lost. Returns `None` if that
+    /// would take `timeout_ns` or longer.
     #[inline]
     pub fn transmit(
         &mut self,
@@ -152,13 +153,13 @@ impl Link {
         env.faults.count_effect(self.losses.latest().filter(|_| self.model.loses(now, loss)));
     }
 
-    /// Counts a packet that did not get through as an effect. `forgotten` is the line under which its
-    /// connection is forgotten.
+    /// Counts a blocked packet as an effect. `forgotten` is the plan entry that made a middlebox
+    /// forget the packet's connection, if any.
     pub fn count_blocked(&self, env: &mut Env, forgotten: Option<usize>) {
         env.faults.count_effect(self.cuts.latest().or(forgotten).or(self.holds.latest()));
     }
 
-    /// The faults on single messages, and the key of their samples for the next message.
+    /// Returns the active message faults, and the key of their random samples for the next message.
     pub fn next_message(&mut self, now: Time) -> (Vec<MessageFault>, u64) {
         if self.message_faults.is_empty() {
             return (Vec::new(), 0);
@@ -170,7 +171,8 @@ impl Link {
     }
 }
 
-/// Faults. A method that ends one returns whether the line had one here.
+/// Faults. If a method that ends a fault returns a `bool`, it is true if the plan entry had that
+/// fault on this link.
 impl Link {
     pub fn is_held(&self) -> bool {
         !self.holds.is_empty()
@@ -257,20 +259,20 @@ impl Link {
         self.message_faults.take(line).is_some()
     }
 
-    /// For people; empty if there are none.
+    /// Returns a human-readable list of the link's faults, or an empty string if there are none.
     pub fn describe_faults(&self) -> String {
         let mut faults = Vec::new();
         if self.model.is_cut() {
-            faults.push("cut".to_string());
+            faults.push("partitioned".to_string());
         }
         if self.model.extra_latency_ns > 0 {
-            faults.push(format!("slower by {} ms", millis(self.model.extra_latency_ns)));
+            faults.push(format!("{} ms extra latency", millis(self.model.extra_latency_ns)));
         }
         if let Some(rate) = self.model.bandwidth {
-            faults.push(format!("at most {}", show_rate(rate)));
+            faults.push(format!("limited to {}", show_rate(rate)));
         }
         if let Some((loss, _)) = self.model.lossy.iter().max() {
-            faults.push(format!("loses {}", show_ratio(*loss)));
+            faults.push(format!("{} packet loss", show_ratio(*loss)));
         }
         faults.join(", ")
     }

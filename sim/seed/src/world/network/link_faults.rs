@@ -1,9 +1,10 @@
-//! Faults on a whole link and on the connections over it.
+//! Faults that affect a whole link and the connections over it.
 //!
-//! - What a *cut* link drops, the sending kernel retransmits.
-//! - What a *held* link keeps has left its sender. It arrives in order when the link is released, whatever has
-//!   become of the connection.
-//! - A connection that a middlebox has *forgotten* carries nothing, but a new one between the same hosts does.
+//! - A *partitioned* link drops packets, and the sending kernel retransmits them.
+//! - A *held* link buffers packets that have already left their sender. They arrive in order when
+//!   the link is released, even if the connection has since closed.
+//! - A connection that a middlebox has *forgotten* carries nothing, but a new connection between
+//!   the same hosts works.
 
 use std::collections::VecDeque;
 
@@ -20,7 +21,7 @@ use crate::observe::Step;
 use crate::world::due::NetworkEvent;
 use crate::world::env::Env;
 
-/// Records an event of the sending host, made from the index and name of the receiving one.
+/// Emits an event on the sending host. `event` builds it from the receiving host's index and name.
 fn record(env: &mut Env, (from, to): Route, event: fn(usize, String) -> KernelEvent) {
     env.outbox.push(from, event(to, env.hosts[to].name().to_string()));
 }
@@ -78,13 +79,17 @@ impl Network {
         }
     }
 
-    /// Puts packets that cannot go on at the front of their senders' retransmission queues.
+    /// Puts undeliverable packets back at the front of their senders' retransmission queues.
     fn return_to_senders(&mut self, env: &mut Env, all: VecDeque<Parked>) {
         for parked in all.into_iter().rev() {
             let Parked::Packet(end, packet) = parked else { continue };
             let e = &mut self.ends[end];
             if e.style == Style::Datagram || e.error.is_some() {
-                show_step(env, &packet, Step::Lost("the link that held it was cut"));
+                show_step(
+                    env,
+                    &packet,
+                    Step::Lost("the link was partitioned while it held the message"),
+                );
             } else if e.retransmit_queue.is_empty() {
                 self.retransmit_later(env, end, packet);
             } else {
@@ -114,8 +119,8 @@ impl Network {
         }
     }
 
-    /// Resets both endpoints of a share of the streams that were dialled over the link. `key` is the key of the
-    /// line's random streams.
+    /// Resets both endpoints of a fraction of the streams that were opened over the link. `key` is
+    /// the key of the fault's random streams.
     pub fn reset_connections(
         &mut self,
         env: &mut Env,
@@ -152,7 +157,7 @@ impl Network {
         self.links[route].unslow(line);
     }
 
-    /// The link loses this share of its packets, until `until` at the latest.
+    /// Makes the link lose `fraction` of its packets, until `until` at the latest.
     pub fn begin_loss(&mut self, route: Route, line: usize, share: Ratio, until: Time) {
         self.links[route].begin_loss(line, share, until);
     }

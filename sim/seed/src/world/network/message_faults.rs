@@ -1,12 +1,13 @@
-//! Faults on single messages: they arrive twice, late, corrupted, or not at all.
+//! Faults on individual messages: duplication, delay, corruption and loss.
 //!
-//! Each fault has its own random stream, keyed by its line in the scenario, the link, and the message's
-//! millisecond and ordinal in it (or the connection's number, if the whole connection is hit). So two faults on
-//! a link shift neither each other's samples nor the link's jitter.
+//! Each fault has a separate random stream. Its key is the fault's entry in the scenario, the link,
+//! and the message's millisecond and ordinal within that millisecond (or the connection's number,
+//! if the whole connection is affected). So two faults on a link change neither each other's
+//! samples nor the link's jitter.
 //!
-//! On a stream, messages stay in order. A delay hits the whole connection, a corruption that the link layer
-//! catches costs a retransmission, and a message that is dropped for its class leaves no gap. Not modelled:
-//! corruption of the kernels' own packets.
+//! On a stream, messages stay in order. A delay affects the whole connection, a corruption that the
+//! link layer detects costs a retransmission, and a message that is dropped because of its class
+//! leaves no gap. Not modelled: corruption of control packets.
 
 use host::unit::Ratio;
 use host::{Chunks, Class, Rng};
@@ -32,7 +33,7 @@ impl Network {
         }
     }
 
-    /// The number by which a fault names a class of messages.
+    /// Returns the id by which faults refer to a message class, assigning one if needed.
     pub fn class_id(&mut self, class: &str) -> usize {
         self.classes.iter().position(|known| known == class).unwrap_or_else(|| {
             self.classes.push(class.to_string());
@@ -56,7 +57,7 @@ impl Network {
         false
     }
 
-    /// Applies the link's faults to a packet of a stream. Returns how much later it arrives.
+    /// Applies the link's faults to a stream packet. Returns the extra delay.
     pub(super) fn inject_into_stream(
         &mut self,
         env: &mut Env,
@@ -91,7 +92,8 @@ impl Network {
         late
     }
 
-    /// Applies the link's faults to a datagram that would arrive at `at`, and delivers what is left.
+    /// Applies the link's faults to a datagram that would arrive at `at`, and delivers it unless it
+    /// is dropped.
     pub(super) fn inject_into_datagram(
         &mut self,
         env: &mut Env,
@@ -117,7 +119,8 @@ impl Network {
                 Kind::Corrupt { share, caught } => {
                     if let Some(mut rng) = hits(env, fault, share, "frames_corrupted", route, n) {
                         if rng.chance(caught.0) {
-                            let lost = Step::Lost("a checksum of the link failed");
+                            let lost =
+                                Step::Lost("it was corrupted and failed the link-layer checksum");
                             return show_step(env, &packet, lost);
                         }
                         corrupt(env, end, &mut packet, &mut rng);
@@ -134,7 +137,8 @@ impl Network {
     }
 }
 
-/// Samples whether a fault hits message or connection `n`. A hit is counted, and returns the random stream.
+/// Samples whether a fault affects message or connection `n`. If so, counts the effect and returns
+/// the random stream.
 fn hits(
     env: &mut Env,
     fault: MessageFault,

@@ -1,12 +1,12 @@
 //! The network: directed links, and the connections and listeners on them.
 //!
-//! A sender has at most a window of bytes in flight, counted until the receiving node has read them. A cut
-//! link or a host without power drops messages, and the sending kernel retransmits them. A dead process on a
-//! live machine answers with a reset. A machine without power answers nothing, so its peers stay half-open
-//! until they send.
+//! A sender has at most one window of bytes in flight. Bytes stay in flight until the receiving
+//! node has read them. A partitioned link or a host without power drops messages, and the sending
+//! kernel retransmits them. A powered host whose process is dead responds with a reset. A host
+//! without power does not respond, so its peers stay half-open until they send.
 //!
-//! Not modelled: acknowledgements (the window opens immediately). Messages that were still waiting for the
-//! link's bandwidth when their machine lost power arrive all the same.
+//! Simplifications: there are no acknowledgements (the window opens immediately). Messages that
+//! were still waiting for the link's bandwidth when their host lost power arrive anyway.
 
 mod close;
 mod dial;
@@ -48,15 +48,16 @@ struct Listener {
 #[derive(Default)]
 pub(crate) struct Network {
     links: PerLink<Link>,
-    /// A connection is two consecutive endpoints, the dialler's first. None is ever removed.
+    /// A connection is two consecutive endpoints, with the connecting side first. Endpoints are
+    /// never removed.
     ends: Vec<Endpoint>,
     listeners: BTreeMap<(usize, Port), Listener>,
     last_listener: u64,
-    /// By host.
+    /// Indexed by host.
     readers: Vec<Reader>,
     /// The number of [`MessageFault`]s on all links.
     message_faults: usize,
-    /// The message classes that such faults name.
+    /// The message classes that these faults refer to, indexed by class id.
     classes: Vec<String>,
     buffered_bytes: u64,
 }
@@ -103,7 +104,7 @@ impl Network {
         }
     }
 
-    /// The bytes of all messages that are in flight or in a queue.
+    /// The total size of all messages that are in flight or queued.
     pub(super) fn buffered_bytes(&self) -> u64 {
         self.buffered_bytes
     }
@@ -112,12 +113,13 @@ impl Network {
         self.links[route].model()
     }
 
-    /// Whether nothing that is sent over the link now arrives before a fault ends.
+    /// Whether a fault partitions or holds the link, so that nothing sent now arrives before the
+    /// fault ends.
     pub fn is_silent(&self, route: Route) -> bool {
         self.links[route].is_silent()
     }
 
-    /// Whether some node does not hear another, at least on their existing connections.
+    /// Whether any node cannot reach another, at least over their existing connections.
     pub fn any_node_is_unheard(&self, env: &Env) -> bool {
         let unheard = |link: &Link| link.is_silent() || link.has_forgotten_connections();
         env.hosts.nodes().any(|from| env.hosts.nodes().any(|to| unheard(&self.links[(from, to)])))
@@ -132,12 +134,13 @@ impl Network {
         self.ends[end].inbox.len()
     }
 
-    /// The faults on a link, for people; empty if there are none.
+    /// Returns a human-readable list of a link's faults, or an empty string if there are none.
     pub(super) fn describe_link_faults(&self, route: Route) -> String {
         self.links[route].describe_faults()
     }
 
-    /// A host's open connections by peer: their number, the bytes in flight, and the messages that wait.
+    /// Returns a host's open connections by peer, as (peer name, connections, bytes in flight,
+    /// queued messages).
     pub(super) fn describe_connections(
         &self,
         env: &Env,
@@ -166,12 +169,13 @@ impl Network {
         self.readers[host].is_slow()
     }
 
-    /// Whether something that is sent now gets to the other machine.
+    /// Whether a packet that is sent now reaches the destination host.
     fn is_reachable(&self, env: &Env, route: Route) -> bool {
         env.hosts[route.1].is_powered() && !self.is_silent(route)
     }
 
-    /// Whether what this endpoint sends now is carried, if only to where a fault holds it.
+    /// Whether a packet that this endpoint sends now can enter the link. A fault may still hold it
+    /// there.
     fn is_carried(&self, env: &Env, end: usize) -> bool {
         let e = &self.ends[end];
         let open = env.hosts[e.peer_host].is_powered() && !self.link(e.route()).is_cut();

@@ -1,21 +1,23 @@
-//! A value for each directed link. Most links of a run, those between its clients, are never used, so a link
-//! gets its own value only when that is first changed. Starting a run then does not cost the square of its
-//! hosts in values.
+//! A map with one value for each directed link.
+//!
+//! Most links of a run (those between clients) are never used, so a link gets a separate value only
+//! when it is first modified. This avoids creating a quadratic number of values at the start of a
+//! run.
 
 use std::ops::{Index, IndexMut};
 
 /// Indexed by (from, to).
 pub(super) struct PerLink<T> {
     hosts: usize,
-    /// By link, the index of its value; 0 while it is untouched.
+    /// The index in `values` for each link, or 0 if the link has not been modified.
     places: Vec<u32>,
-    /// The value of all untouched links, and then those of the others.
+    /// The value shared by all unmodified links, followed by the values of the modified links.
     values: Vec<T>,
     copy: fn(&T) -> T,
 }
 
 impl<T> PerLink<T> {
-    /// All links begin as `initial`, which `copy` duplicates.
+    /// Creates a map in which every link has the value `initial`. `copy` clones that value.
     pub fn new(hosts: usize, initial: T, copy: fn(&T) -> T) -> PerLink<T> {
         PerLink { hosts, places: vec![0; hosts * hosts], values: vec![initial], copy }
     }
@@ -23,7 +25,7 @@ impl<T> PerLink<T> {
 
 impl<T> Default for PerLink<T> {
     fn default() -> PerLink<T> {
-        let copy = |_: &T| unreachable!("no links");
+        let copy = |_: &T| unreachable!("the default map has no links");
         PerLink { hosts: 0, places: Vec::new(), values: Vec::new(), copy }
     }
 }
@@ -42,7 +44,7 @@ impl<T> IndexMut<(usize, usize)> for PerLink<T> {
     fn index_mut(&mut self, (from, to): (usize, usize)) -> &mut T {
         let place = &mut self.places[from * self.hosts + to];
         if *place == 0 {
-            *place = u32::try_from(self.values.len()).expect("hosts are bounded");
+            *place = u32::try_from(self.values.len()).expect("the number of links fits in a u32");
             self.values.push((self.copy)(&self.values[0]));
         }
         &mut self.values[*place as usize]
@@ -54,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_of_one_link_is_no_other_s() {
+    fn modifying_one_link_leaves_the_others_unchanged() {
         let mut links = PerLink::new(2, 7, Clone::clone);
         links[(1, 0)] += 1;
         links[(0, 0)] += 2;

@@ -1,5 +1,5 @@
-//! A process that reads its connections slowly: at one rate over all of them, in the order of arrival, or not
-//! at all.
+//! Slow readers: a process that reads all its connections at one combined rate, in order of
+//! arrival, or does not read at all.
 
 use host::unit::Rate;
 
@@ -9,14 +9,14 @@ use crate::model::transfer_ns;
 use crate::world::due::NetworkEvent;
 use crate::world::env::Env;
 
-/// How fast the process of one host reads.
+/// The read rate limit of one host's process.
 #[derive(Default)]
 pub(super) struct Reader {
-    /// The lowest counts, and zero reads nothing.
+    /// The active rate limits. The lowest applies, and zero stops all reading.
     rates: Overlaps<Rate>,
-    /// When it has read all messages that are scheduled.
+    /// When the process will have read all scheduled messages.
     busy_until: Time,
-    /// Counts the changes of `rates`, each of which voids what is scheduled.
+    /// Incremented on each change of `rates`, which invalidates the scheduled reads.
     epoch: u64,
 }
 
@@ -25,7 +25,7 @@ impl Reader {
         !self.rates.is_empty()
     }
 
-    /// The latest line of the plan that slows it.
+    /// The most recent plan entry that slows this reader.
     pub fn slowed_by(&self) -> Option<usize> {
         self.rates.latest()
     }
@@ -34,7 +34,7 @@ impl Reader {
         self.epoch
     }
 
-    /// Sets the rate of a line, or removes it with `None`.
+    /// Sets a plan entry's rate limit, or removes it if `rate` is `None`.
     pub fn set_rate(&mut self, now: Time, line: usize, rate: Option<Rate>) {
         match rate {
             Some(rate) => self.rates.put(line, rate),
@@ -44,7 +44,7 @@ impl Reader {
         self.busy_until = now;
     }
 
-    /// Schedules the time at which it has read a message of this size at an endpoint.
+    /// Schedules the time at which a message of `bytes` bytes becomes readable at endpoint `end`.
     pub fn schedule_read(&mut self, env: &mut Env, end: usize, bytes: u64) {
         let Some(rate) = self.rates.all().min().filter(|rate| rate.0 > 0) else { return };
         self.busy_until = self.busy_until.max(env.now()).saturating_add(transfer_ns(bytes, rate));

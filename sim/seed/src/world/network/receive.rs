@@ -1,8 +1,9 @@
 //! The receiving side of connections.
 //!
-//! A message goes to the task that waits for it, or into the inbox; its sender's window opens once the node
-//! has read it. Where a fault slows the reader, messages stay in the inbox until the process reaches them, so
-//! the window fills and the sender waits. An endpoint that is gone answers with a reset.
+//! A message goes to the task that is waiting for it, or into the inbox. The sender's window opens
+//! once the node has read the message. If a fault slows the reader, messages stay in the inbox
+//! until the process gets to them, so the window fills and the sender blocks. A closed endpoint
+//! responds with a reset.
 //!
 //! Not modelled: a receive buffer; the window is the only bound on the inbox.
 
@@ -17,7 +18,8 @@ use crate::world::env::Env;
 use crate::world::packet::Packet;
 use crate::world::scheduler::Waits;
 
-/// The bytes of a message that enter the digest; the indices, lengths and checksums in them cover the rest.
+/// The number of leading bytes of a message that are hashed into the digest. The indices, lengths
+/// and checksums in them cover the rest.
 const HEAD_BYTES: usize = 96;
 
 impl Network {
@@ -37,7 +39,7 @@ impl Network {
         show_step(env, &packet, Step::Arrived);
         let e = &mut self.ends[end];
         if !e.is_intact() || e.read_closed {
-            show_step(env, &packet, Step::Lost("its connection had ended at the other side"));
+            show_step(env, &packet, Step::Lost("the receiver had closed the connection"));
         } else if let Packet::Message(_, _, number) = packet {
             env.observation.unread(end, number);
         }
@@ -63,11 +65,11 @@ impl Network {
         }
     }
 
-    /// A message of `bytes` bytes arrives at an intact endpoint.
+    /// Handles a message of `bytes` bytes that arrives at an intact endpoint.
     #[inline]
     fn receive(&mut self, env: &mut Env, end: usize, body: Chunks, bytes: u64) {
         let e = &mut self.ends[end];
-        // A connection that gets an answer is not replayed.
+        // A connection that gets a response is not replayed.
         e.replay.take_if(|replay| !replay.scheduled);
         if e.read_closed {
             return self.open_window(env, end, bytes);
@@ -86,7 +88,7 @@ impl Network {
         e.inbox.push_back(body);
     }
 
-    /// The node has read `bytes` bytes at this endpoint, so its peer may send as many more.
+    /// Lets the peer send `bytes` more bytes, because the node has read that many at this endpoint.
     pub(super) fn open_window(&mut self, env: &mut Env, end: usize, bytes: u64) {
         self.ends[end].unread_since = env.now();
         let peer = self.ends[end].peer;
@@ -95,7 +97,7 @@ impl Network {
         self.flush(env, peer);
     }
 
-    /// A request for the next message.
+    /// Submits a request for the next message.
     pub fn submit_recv(&mut self, env: &mut Env, host: usize, end: usize) -> Ticket {
         let e = &mut self.ends[end];
         let may_read = e.readable > 0 || !self.readers[e.host].is_slow();
@@ -119,7 +121,7 @@ impl Network {
         self.ends[end].receiver.take_if(|receiver| *receiver == ticket);
     }
 
-    /// A slow reader reaches the next message of this endpoint.
+    /// Lets a slow reader read the next message of this endpoint.
     pub(super) fn on_readable(&mut self, env: &mut Env, end: usize, epoch: u64) {
         let e = &mut self.ends[end];
         if self.readers[e.host].epoch() == epoch && !e.dead {
@@ -141,8 +143,8 @@ impl Network {
         self.open_window(env, end, bytes);
     }
 
-    /// Limits the rate at which the host's process reads, for a line of the plan, or ends that with `None`.
-    /// When the last limit ends, everything is readable immediately.
+    /// Sets a plan entry's limit on the read rate of the host's process, or removes it if `rate` is
+    /// `None`. When the last limit ends, all messages become readable immediately.
     pub fn set_read_rate(&mut self, env: &mut Env, host: usize, line: usize, rate: Option<Rate>) {
         self.readers[host].set_rate(env.now(), line, rate);
         for end in 0..self.ends.len() {

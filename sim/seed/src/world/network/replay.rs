@@ -1,14 +1,16 @@
 //! Replayed connections: the beginning of a stream arrives a second time, as a new connection.
 //!
-//! No stream delivers a byte twice, because of its sequence numbers. But what a client sent first can arrive
-//! again: from a proxy that saw no answer and retries on another connection, or as early data of TCP Fast Open
-//! or TLS 1.3. The listener accepts the replay, which sends its messages and closes; an answer gets a reset.
+//! Sequence numbers prevent a stream from delivering a byte twice. But a client's first messages
+//! can arrive again: from a proxy that saw no response and retries on another connection, or as
+//! early data of TCP Fast Open or TLS 1.3. The listener accepts the replayed connection, which
+//! sends its messages and closes. Any response gets a reset.
 //!
-//! Only a connection that ended unanswered is replayed. The replay of an answered request could do what its
-//! client was told had certainly not been done, and no protocol over streams withstands that.
+//! Only a connection that ended without a response is replayed. Otherwise a replay could execute a
+//! request after the client had received a definite failure for it, and no stream protocol
+//! tolerates that.
 //!
-//! Not modelled: replays of what listeners send, and of replays. Source: RFC 7413 section 6.3, RFC 8446
-//! section 8.
+//! Not modelled: replays of data sent by the listener, and replays of replays. Source: RFC 7413
+//! section 6.3, RFC 8446 section 8.
 
 use host::Style;
 use host::arm::Close;
@@ -21,7 +23,7 @@ use crate::world::due::NetworkEvent;
 use crate::world::env::Env;
 use crate::world::packet::{Packet, Port};
 
-/// The most messages that are replayed.
+/// The maximum number of messages that are replayed.
 const MESSAGES_MAX: usize = 64;
 
 impl Network {
@@ -51,7 +53,7 @@ impl Network {
         }
     }
 
-    /// The connection has ended at this endpoint: schedules its replay, if it has one.
+    /// Schedules the replay, if any, of a connection that has ended at this endpoint.
     pub(super) fn schedule_replay(&mut self, env: &mut Env, end: usize) {
         if let Some(replay) = &mut self.ends[end].replay
             && !std::mem::replace(&mut replay.scheduled, true)
@@ -61,7 +63,7 @@ impl Network {
         }
     }
 
-    /// Replays a connection, if its fault still lasts and the listener can be reached.
+    /// Replays a connection, if the fault is still active and the listener is reachable.
     pub(super) fn on_replay(&mut self, env: &mut Env, end: usize, line: usize) {
         let route = self.ends[end].route();
         let Some(replay) = self.ends[end].replay.take() else { return };

@@ -1,10 +1,11 @@
-//! Retransmission and timeouts. The sending kernel keeps a packet that was dropped and all that follow it,
-//! retries with exponential backoff, and breaks the connection after the profile's timeout or the node's own.
+//! Retransmission and timeouts. The sending kernel queues a dropped packet and all that follow it,
+//! and retries with exponential backoff. It breaks the connection after the profile's timeout, or
+//! the node's if it has set one.
 //!
-//! The node's own timeout (`TCP_USER_TIMEOUT`) also ends a connection whose window is full because the peer's
-//! process does not read.
+//! The node's timeout (`TCP_USER_TIMEOUT`) also breaks a connection whose window is full because
+//! the peer's process does not read.
 //!
-//! Not modelled: a timeout for packets that a link holds. Source: tcp(7), RFC 6298, RFC 5482.
+//! Not modelled: a timeout for packets on a held link. Source: tcp(7), RFC 6298, RFC 5482.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -23,7 +24,7 @@ impl Network {
         self.ends[end].user_timeout = Some(nanos(timeout));
     }
 
-    /// Queues a packet that every retransmission before the timeout will lose.
+    /// Queues a packet that would be lost in every retransmission, and schedules the timeout.
     pub(super) fn retransmit_until_timeout(&mut self, env: &mut Env, end: usize, packet: Packet) {
         show_step(env, &packet, Step::Held);
         self.buffered_bytes += packet.bytes();
@@ -34,7 +35,7 @@ impl Network {
         env.scheduler.schedule(at, NetworkEvent::Retransmit { end });
     }
 
-    /// Queues a packet that did not get through, or that follows one.
+    /// Queues a packet that was dropped, or that follows a dropped packet.
     pub(super) fn retransmit_later(&mut self, env: &mut Env, end: usize, packet: Packet) {
         show_step(env, &packet, Step::Held);
         self.buffered_bytes += packet.bytes();
@@ -75,7 +76,8 @@ impl Network {
         }
     }
 
-    /// A send waits for the window: with a user timeout, checks after that time whether the peer reads.
+    /// If a user timeout is set, schedules a check after that time of whether the peer is reading.
+    /// Called when a send blocks on the window.
     pub(super) fn arm_window_probe(&mut self, env: &mut Env, end: usize) {
         let e = &mut self.ends[end];
         if let Some(timeout) = e.user_timeout.filter(|_| !e.probing_window) {

@@ -15,7 +15,7 @@ use crate::world::packet::Packet;
 use crate::world::scheduler::Waits;
 
 impl Network {
-    /// A request that completes when the window has had room for the message.
+    /// Submits a send request, which completes once the window has room for the message.
     pub fn submit_send(
         &mut self,
         env: &mut Env,
@@ -61,7 +61,7 @@ impl Network {
     ) -> Option<Chunks> {
         if self.message_faults > 0 && self.is_filtered(env, end, class) {
             let packet = self.ends[end].packet(env, class, body);
-            show_step(env, &packet, Step::Lost("a fault dropped it for its class"));
+            show_step(env, &packet, Step::Lost("a fault dropped it because of its message class"));
             return None;
         }
         let e = &self.ends[end];
@@ -84,7 +84,8 @@ impl Network {
             if !self.ends[end].window_has_room(env, packet.bytes()) {
                 return;
             }
-            let (ticket, packet) = self.ends[end].send_queue.pop_front().expect("peeked");
+            let (ticket, packet) =
+                self.ends[end].send_queue.pop_front().expect("the queue has a front element");
             self.buffered_bytes -= packet.bytes();
             self.send_on_stream(env, end, packet);
             if let Some(ticket) = ticket {
@@ -139,7 +140,11 @@ impl Network {
     pub(super) fn transmit_datagram(&mut self, env: &mut Env, end: usize, packet: Packet) {
         let route = self.ends[end].route();
         if !self.is_carried(env, end) {
-            show_step(env, &packet, Step::Lost("the link was cut, or the host had no power"));
+            show_step(
+                env,
+                &packet,
+                Step::Lost("the link was partitioned, or the host had no power"),
+            );
             return self.links[route].count_blocked(env, self.ends[end].forgotten.latest());
         }
         if self.links[route].is_held() {
@@ -150,7 +155,9 @@ impl Network {
                 self.inject_into_datagram(env, end, at, packet);
             }
             Fate::Arrives(at) => self.deliver_datagram(env, end, at, packet),
-            Fate::Held | Fate::Lost => show_step(env, &packet, Step::Lost("the link lost it")),
+            Fate::Held | Fate::Lost => {
+                show_step(env, &packet, Step::Lost("packet loss on the link"))
+            }
         }
     }
 
@@ -164,7 +171,7 @@ impl Network {
         env.scheduler.schedule(at, NetworkEvent::Arrive { end: self.ends[end].peer, packet });
     }
 
-    /// Leaves a packet with a link that a fault holds.
+    /// Buffers a packet on a held link.
     fn park(&mut self, env: &mut Env, end: usize, packet: Packet) {
         show_step(env, &packet, Step::Held);
         let link = &mut self.links[self.ends[end].route()];

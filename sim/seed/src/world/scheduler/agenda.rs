@@ -1,5 +1,5 @@
-//! The queue of scheduled events. They are ordered by time; within an instant, lines of the plan fire last,
-//! and otherwise the order of scheduling decides. The heap moves only keys, because events are large.
+//! The queue of scheduled events, ordered by time. Within an instant, planned faults fire last, and
+//! other ties are broken by insertion order. The heap holds only keys, because events are large.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -10,7 +10,7 @@ use crate::world::due::Due;
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Key {
     at: Time,
-    /// The order of scheduling, below a bit for acts of the plan.
+    /// The insertion sequence number. The top bit is set for the start of a planned fault.
     order: u64,
     place: usize,
 }
@@ -86,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn things_come_by_time_then_the_plan_last_then_as_scheduled(
+        fn events_pop_by_time_then_faults_last_then_insertion_order(
             things in prop::collection::vec((0u64..6, any::<bool>()), 0..40),
             dropped in any::<bool>(),
         ) {

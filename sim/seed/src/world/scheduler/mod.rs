@@ -1,9 +1,8 @@
-//! The scheduler: virtual time, the events that are still to come, the tasks, and the requests that they
-//! wait for.
+//! The scheduler: virtual time, scheduled events, tasks, and the requests that tasks wait for.
 //!
-//! The engine handles the events that are due and sleeps until its next alarm. An alarm is never cancelled:
-//! one for an event that was dropped wakes the engine in vain. Which of the ready tasks runs next is decided
-//! in `crate::ready`.
+//! The engine handles the events that are due and then sleeps until its next alarm. Alarms are
+//! never cancelled, so the alarm of a dropped event causes a spurious wake-up. `crate::ready`
+//! decides which ready task runs next.
 
 mod agenda;
 mod requests;
@@ -28,9 +27,9 @@ pub(crate) use task::{Body, Task};
 /// The tasks of one host.
 #[derive(Clone, Default)]
 struct HostTasks {
-    /// Those that have not ended.
+    /// The ids of the tasks that have not ended.
     alive: BTreeSet<u64>,
-    /// Over all boots.
+    /// The number of tasks spawned, over all boots.
     spawned: u64,
 }
 
@@ -38,20 +37,22 @@ struct HostTasks {
 #[derive(Default)]
 pub(crate) struct Scheduler {
     now: Time,
-    /// Set between turns while madsim tasks may run, because madsim then advances the time.
+    /// Set between executor steps while madsim tasks may run, because madsim then advances the
+    /// time.
     madsim_clock: Option<MadsimClock>,
     agenda: Agenda,
-    /// When the engine has to wake, the earliest last.
+    /// The engine's wake-up times, in descending order.
     alarms: Vec<Time>,
-    /// An event before this time needs an alarm. Before its first turn the engine needs none.
+    /// An event scheduled before this time needs a new alarm. No alarm is needed before the
+    /// engine's first step.
     armed: Time,
     requests: Requests,
-    /// By id.
+    /// Indexed by task id.
     tasks: Vec<Task>,
     hosts: Vec<HostTasks>,
     /// The task that is being polled.
     current: Option<u64>,
-    /// The address of that task's waker; 0 between turns.
+    /// The address of the current task's waker, or 0 between polls.
     current_waker: usize,
     /// The futures of ended tasks. Their `Drop` is node code, so it must not run while the world is borrowed.
     discarded: Vec<Body>,
@@ -81,7 +82,7 @@ impl Scheduler {
         self.schedule(self.now + ns, due);
     }
 
-    /// Makes the engine check now whether the run goes on to another phase, or ends.
+    /// Makes the engine check now whether the run should enter another phase or end.
     pub fn wake_engine(&mut self) {
         self.schedule(self.now, EngineEvent::Phase);
     }
@@ -97,17 +98,17 @@ impl Scheduler {
         }
     }
 
-    /// The engine's first turn begins: from now on events wake it.
+    /// Lets events wake the engine from now on. Called at the start of the engine's first step.
     pub fn enable_alarms(&mut self) {
         self.armed = Time::MAX;
     }
 
-    /// When the engine has to wake next.
+    /// The engine's next wake-up time.
     pub fn next_alarm(&self) -> Option<Time> {
         self.alarms.last().copied()
     }
 
-    /// Advances the time, which does not change during a turn.
+    /// Advances the time. The time never changes during an executor step.
     pub fn advance_to(&mut self, now: Time) {
         self.now = now;
         while self.alarms.pop_if(|alarm| *alarm <= now).is_some() {
@@ -115,13 +116,14 @@ impl Scheduler {
         }
     }
 
-    /// Makes the time follow madsim's clock, or stops that with `None`. Returns the clock that it followed.
+    /// Makes the time follow madsim's clock, or stops following it if `clock` is `None`. Returns
+    /// the previous clock.
     pub fn follow_madsim(&mut self, clock: Option<MadsimClock>) -> Option<MadsimClock> {
         std::mem::replace(&mut self.madsim_clock, clock)
     }
 
-    /// Called before every use of the world. If a madsim task uses it between two turns, the time has to be
-    /// current, and the executor has to look at whatever the task changes.
+    /// Called before every use of the world. If a madsim task uses the world between two executor
+    /// steps, this updates the time and wakes the executor to handle the task's changes.
     #[inline]
     pub fn sync_with_madsim(&mut self) {
         if self.madsim_clock.is_some() {
@@ -136,8 +138,8 @@ impl Scheduler {
         READY.with_borrow_mut(Ready::wake_executor);
     }
 
-    /// The next event that is due, with the time that it was scheduled for. If there is none, arms the
-    /// engine's alarm.
+    /// Removes and returns the next due event, with its scheduled time. If no event is due, arms
+    /// the engine's alarm.
     pub fn pop_due(&mut self) -> Option<(Time, Due)> {
         match self.agenda.next() {
             Some(at) if at <= self.now => return self.agenda.pop(),
@@ -147,17 +149,17 @@ impl Scheduler {
         None
     }
 
-    /// Drops all events of the plan.
+    /// Drops all scheduled events of planned faults.
     pub fn drop_plan(&mut self) {
         self.agenda.drop_bookkeeping(Due::is_of_plan);
     }
 
-    /// Drops the lines of the plan that have not begun.
+    /// Drops the planned faults that have not begun.
     pub fn drop_fires(&mut self) {
         self.agenda.drop_bookkeeping(Due::is_fire);
     }
 
-    /// Whether nothing is scheduled but the run's own bookkeeping.
+    /// Whether only the simulator's own bookkeeping events are scheduled.
     pub fn is_idle(&self) -> bool {
         self.agenda.has_only_bookkeeping()
     }
@@ -165,12 +167,12 @@ impl Scheduler {
 
 /// Requests.
 impl Scheduler {
-    /// A new request of the current task.
+    /// Creates a pending request for the current task.
     pub fn request(&mut self, host: usize, waits: Waits) -> Ticket {
         self.requests.open(host, self.current.unwrap_or(u64::MAX), waits)
     }
 
-    /// A request that is complete from the start.
+    /// Creates a request that is already complete.
     pub fn completed(&mut self, host: usize, outcome: io::Result<Done>) -> Ticket {
         self.requests.open_completed(host, self.current.unwrap_or(u64::MAX), outcome)
     }
@@ -179,7 +181,7 @@ impl Scheduler {
         self.requests.waiting(ticket).is_some()
     }
 
-    /// Completes a request and wakes its task. Does nothing if the request no longer waits.
+    /// Completes a request and wakes its task. Does nothing if the request is no longer pending.
     pub fn complete(&mut self, ticket: Ticket, outcome: io::Result<Done>) {
         if let Some(id) = self.requests.complete(ticket, outcome)
             && let Some(task) = self.tasks.get_mut(id as usize)
@@ -188,20 +190,21 @@ impl Scheduler {
         }
     }
 
-    /// Completes a new request at a later time.
+    /// Schedules the completion of a new request after `ns`.
     pub(super) fn complete_in(&mut self, ns: Time, ticket: Ticket, done: Done) {
         self.requests.store_outcome(ticket, done);
         self.schedule_in(ns, Due::Complete(ticket));
     }
 
-    /// The time given to [`Scheduler::complete_in`] has come.
+    /// Completes a request whose delay from [`Scheduler::complete_in`] has elapsed.
     pub(super) fn complete_scheduled(&mut self, ticket: Ticket) {
         if let Some(done) = self.requests.take_stored_outcome(ticket) {
             self.complete(ticket, Ok(done));
         }
     }
 
-    /// Takes the outcome of a request, which then has to be freed, or registers `waker`.
+    /// Takes the outcome of a request, or registers `waker` if it is pending. The caller must free
+    /// a completed request.
     #[inline]
     pub(super) fn poll_request(&mut self, ticket: Ticket, waker: &Waker) -> Poll<io::Result<Done>> {
         let task = self.current.filter(|_| waker.data().addr() == self.current_waker);
@@ -213,7 +216,7 @@ impl Scheduler {
         self.requests.free(ticket)
     }
 
-    /// The host and the deadline of a sleep that still waits.
+    /// The host and the deadline of a pending sleep.
     pub(super) fn sleeper(&self, ticket: Ticket) -> Option<(usize, Mono)> {
         match self.requests.waiting(ticket)? {
             Waiting { host, waits: Waits::Sleep(until), .. } => Some((host, until)),
@@ -221,8 +224,8 @@ impl Scheduler {
         }
     }
 
-    /// Sets another timer for each sleep of `host`, at the time that `expiry` gives for its deadline. Returns
-    /// the number of sleeps.
+    /// Schedules a new timer for each sleep of `host`, at the time that `expiry` returns for its
+    /// deadline. Returns the number of sleeps.
     pub(super) fn reschedule_sleeps(&mut self, host: usize, expiry: impl Fn(Mono) -> Time) -> u64 {
         let mut sleeps = 0;
         for index in 0..self.requests.slots() {
@@ -235,7 +238,7 @@ impl Scheduler {
         sleeps
     }
 
-    /// All requests that a task waits for.
+    /// All pending requests that a task is waiting for.
     pub(super) fn waiting(&self) -> impl Iterator<Item = Waiting> {
         let tickets = (0..self.requests.slots()).map(|index| self.requests.ticket_at(index));
         let all = tickets.filter_map(|ticket| self.requests.waiting(ticket));
@@ -255,7 +258,7 @@ impl Scheduler {
         &mut self.tasks[id as usize]
     }
 
-    /// The name of a task, or `main` for the id that requests outside any task have.
+    /// The name of a task, or `main` for the placeholder id of requests made outside any task.
     pub(super) fn task_name(&self, id: u64) -> &'static str {
         self.tasks.get(id as usize).map_or("main", Task::name)
     }
@@ -275,7 +278,7 @@ impl Scheduler {
         self.hosts[host].spawned
     }
 
-    /// Adds a task, which is ready, on the thread with this id and name. Returns its id.
+    /// Adds a ready task to the thread with the given id and name. Returns the task's id.
     pub fn spawn(
         &mut self,
         host: usize,
@@ -294,7 +297,7 @@ impl Scheduler {
     /// Makes the task the current one, and lends out its future.
     #[inline]
     pub fn begin_poll(&mut self, id: u64) -> Body {
-        let body = self.task_mut(id).take_body().expect("a task that lives has its future");
+        let body = self.task_mut(id).take_body().expect("a live task has a future");
         self.current = Some(id);
         self.current_waker = body.waker.data().addr();
         body
@@ -306,7 +309,7 @@ impl Scheduler {
         self.current_waker = 0;
     }
 
-    /// A request that completes when the task has ended.
+    /// Submits a request that completes when the task ends.
     pub fn submit_join(&mut self, host: usize, id: u64) -> Ticket {
         if self.tasks.get(id as usize).is_none_or(Task::is_done) {
             return self.completed(host, Ok(Done::Unit));
@@ -316,7 +319,7 @@ impl Scheduler {
         ticket
     }
 
-    /// Marks a task as ended, and wakes those that join it.
+    /// Marks a task as ended, and wakes the tasks that are joining it.
     pub(super) fn finish_task(&mut self, id: u64) {
         for ticket in self.task_mut(id).finish() {
             self.complete(ticket, Ok(Done::Unit));
@@ -325,8 +328,8 @@ impl Scheduler {
         self.hosts[host].alive.remove(&id);
     }
 
-    /// Sets aside the future of a task that was ended from outside, and gives the task its last turn. If it is
-    /// being polled, its future is dropped in that turn.
+    /// Moves the future of a cancelled task to `discarded`, and wakes the task one last time. If
+    /// the task is being polled, its future is dropped at that last wake-up instead.
     pub(super) fn discard_task(&mut self, id: u64) {
         self.discarded.extend(self.tasks[id as usize].take_body());
         Runner::of(id).wake();
@@ -357,7 +360,7 @@ impl Scheduler {
         ids.len() as u64
     }
 
-    /// Cancels the panics that `line` has injected into tasks of the host and that have not happened yet.
+    /// Cancels the pending panics that `plan_entry` has injected into the host's tasks.
     pub fn cancel_injected_panics(&mut self, host: usize, line: usize) {
         for id in &self.hosts[host].alive {
             self.tasks[*id as usize].cancel_injected_panic(line);

@@ -1,5 +1,6 @@
-//! Requests in flight. Each has a slot, and a ticket is the slot's index and generation. Freeing a slot
-//! increments its generation, so the tickets of an ended boot name nothing, and its handles do nothing.
+//! Requests in flight. Each has a slot, and a ticket is the slot's index and generation. Freeing a
+//! slot increments its generation, so tickets from an earlier boot are stale, and operations on
+//! them do nothing.
 
 use std::io;
 use std::task::{Poll, Waker};
@@ -9,7 +10,7 @@ use host::arm::{Done, Ticket};
 
 use crate::ready::Runner;
 
-/// What a request waits for; the verdict `deadlock` names it.
+/// The reason why a request is pending. Deadlock reports include it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waits {
     Sleep(Mono),
@@ -27,7 +28,7 @@ pub(crate) enum Waits {
     Collection,
 }
 
-/// A request that is not complete.
+/// A request that has not completed.
 #[derive(Clone, Copy)]
 pub(crate) struct Waiting {
     pub host: usize,
@@ -35,13 +36,13 @@ pub(crate) struct Waiting {
     pub waits: Waits,
 }
 
-/// What has to be undone for a request that was freed.
+/// The state of a freed request that the caller has to clean up.
 pub(crate) struct Freed {
     pub host: usize,
     pub task: u64,
-    /// `None` if it was complete.
+    /// `None` if the request had completed.
     pub waits: Option<Waits>,
-    /// The thread that it held.
+    /// The thread that the request held.
     pub holds: Option<u32>,
 }
 
@@ -53,7 +54,8 @@ enum State {
     Done(io::Result<Done>),
 }
 
-/// What to wake on completion. It is nearly always the task that polled, whose waker need not be cloned.
+/// The task or waker to wake on completion. Nearly always this is the task that polled, which
+/// avoids cloning a waker.
 enum Waiter {
     Task(u64),
     Other(Waker),
@@ -146,7 +148,7 @@ impl Requests {
         }
     }
 
-    /// Completes a request that waits. If that wakes anything, returns the task that made the request.
+    /// Completes a pending request. If that wakes a waiter, returns the task that made the request.
     pub fn complete(&mut self, ticket: Ticket, outcome: io::Result<Done>) -> Option<u64> {
         let slot = self.slot_mut(ticket).filter(|slot| matches!(slot.state, State::Waiting(_)))?;
         slot.state = State::Done(outcome);
@@ -165,7 +167,7 @@ impl Requests {
         self.slot_mut(ticket)?.stored.take()
     }
 
-    /// Takes the outcome, or registers `waker`. `task` is given if `waker` is that task's own.
+    /// Takes the outcome, or registers `waker`. `task` is set if `waker` is that task's own waker.
     #[inline]
     pub fn poll(
         &mut self,

@@ -8,31 +8,31 @@ use host::arm::{BoxFuture, Ticket};
 use crate::Time;
 use crate::world::observation::Tap;
 
-/// What is needed to poll a task.
+/// The future and wakers needed to poll a task.
 pub(crate) struct Body {
     pub future: BoxFuture,
     pub waker: Waker,
-    /// Only in an observed run.
+    /// Set only if the run has an observer.
     pub tap: Option<Arc<Tap>>,
 }
 
-/// A task. Its entry outlives it, so ids are never reused.
+/// A task. Its entry is kept after it ends, so ids are never reused.
 #[derive(Default)]
 pub(crate) struct Task {
     host: usize,
     thread: u32,
     thread_name: &'static str,
     name: &'static str,
-    /// `None` during its poll and after its end.
+    /// `None` while the task is being polled and after it has ended.
     body: Option<Body>,
     done: bool,
-    /// It was woken, and waits for its thread.
+    /// The task was woken and is waiting for its thread.
     queued: bool,
     woken_by_kernel: bool,
     joiners: Vec<Ticket>,
-    /// The line of the plan that makes its next poll panic.
+    /// The plan entry that makes the task's next poll panic.
     panic_line: Option<usize>,
-    /// The virtual second of its last poll, and its polls in that second.
+    /// The virtual second of the last poll. `polls` counts the polls in that second.
     second: Time,
     polls: u64,
 }
@@ -88,7 +88,7 @@ impl Task {
         self.polls
     }
 
-    /// Makes the next poll panic, for a line of the plan.
+    /// Makes the next poll panic, on behalf of a planned fault.
     pub fn inject_panic(&mut self, line: usize) {
         self.panic_line = Some(line);
     }
@@ -101,12 +101,13 @@ impl Task {
         self.panic_line.take_if(|own| *own == line);
     }
 
-    /// Sets whether the task waits for its thread. Returns whether it did before.
+    /// Sets whether the task is waiting for its thread. Returns the previous value.
     pub(in crate::world) fn set_queued(&mut self, queued: bool) -> bool {
         std::mem::replace(&mut self.queued, queued)
     }
 
-    /// The kernel wakes the task, not another task, so its next poll pays no wake-up latency.
+    /// Marks the task as woken by the kernel rather than by another task, so its next poll has no
+    /// wake-up latency.
     pub(in crate::world) fn set_woken_by_kernel(&mut self) {
         self.woken_by_kernel = true;
     }

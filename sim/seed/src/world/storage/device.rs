@@ -1,5 +1,5 @@
-//! A block device: its queue of jobs, and the faults that stall or slow it. Of several slowdowns the worst
-//! counts.
+//! A block device: its job queue, and the faults that stall or slow it. When slowdowns overlap, the
+//! largest applies.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use crate::model::share::Share;
 use crate::world::due::Due;
 use crate::world::env::Env;
 
-/// How long a device serves one class before the next has its turn.
+/// How long a device serves one I/O class before it switches to the next.
 const QUANTUM_NS: Time = 500_000;
 
 /// An operation on a device.
 pub(super) struct Job {
     pub host: usize,
-    /// 0 for the directory.
+    /// The file, or 0 for the directory.
     pub file: FileNo,
-    /// The dirty bytes that it writes.
+    /// The number of dirty bytes that the job writes.
     pub bytes: u64,
     pub kind: JobKind,
 }
@@ -56,18 +56,18 @@ pub(super) enum JobKind {
 /// A block device.
 #[derive(Default)]
 pub(crate) struct Device {
-    /// Keyed by host, class and lane.
+    /// The fair queue, keyed by host, class and lane.
     share: Share<(usize, &'static str, u64)>,
-    /// The number of files that it serves concurrently.
+    /// The number of files that the device serves concurrently.
     lanes: u64,
     jobs: BTreeMap<u64, Job>,
-    /// When its next event is scheduled.
+    /// The time of the device's next scheduled event.
     armed: Option<Time>,
     stalls: u32,
     stalled_at: Time,
-    /// The last line that stalled it.
+    /// The last plan entry that stalled the device.
     stalled_by: usize,
-    /// Factors.
+    /// The active slowdown factors.
     slowdowns: Overlaps<u64>,
 }
 
@@ -90,7 +90,7 @@ impl Device {
         self.jobs.insert(id, job);
     }
 
-    /// The ids of the jobs that have finished by `now`.
+    /// Advances the device to `now`, and returns the ids of the jobs that have finished.
     pub(super) fn advance(&mut self, now: Time) -> Vec<u64> {
         let mut done = Vec::new();
         self.share.advance(now, &mut done);
@@ -101,7 +101,8 @@ impl Device {
         self.jobs.remove(&id)
     }
 
-    /// Schedules its next event, unless an earlier one is scheduled. `index` is its own.
+    /// Schedules the device's next event, unless an earlier one is scheduled. `index` is this
+    /// device's index.
     pub(super) fn arm(&mut self, env: &mut Env, index: usize) {
         if let Some(at) = self.share.next()
             && self.armed.is_none_or(|armed| at < armed || armed <= env.now())
@@ -118,7 +119,7 @@ impl Device {
         dropped
     }
 
-    /// Stops all progress, for a line of the plan that hits `host`. Stalls nest.
+    /// Stops all progress, on behalf of a planned fault on `host`. Stalls nest.
     pub fn stall(&mut self, env: &mut Env, host: usize, line: usize) {
         self.stalls += 1;
         self.stalled_by = line;
@@ -147,7 +148,7 @@ impl Device {
 
     pub(super) fn set_slowdown(&mut self, env: &mut Env, line: usize, factor: Option<u64>) {
         if let Some(factor) = factor {
-            // A line that hits several hosts of a shared device slows each job once.
+            // A fault on several hosts of a shared device counts each job only once.
             if !self.slowdowns.has(line) {
                 env.faults.add_effects(line, self.jobs.len() as u64);
             }
@@ -159,7 +160,7 @@ impl Device {
         self.share.set_speed(env.now(), (MILLION / worst) as u32);
     }
 
-    /// In parts per million.
+    /// The device's speed, in parts per million.
     #[cfg(test)]
     pub fn speed(&self) -> u32 {
         self.share.speed()

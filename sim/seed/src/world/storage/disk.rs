@@ -1,7 +1,8 @@
-//! The disk of one host: its files, its page cache, and the faults on them. How long an operation takes is
-//! the device's business.
+//! The disk of one host: its files, its page cache, and the faults on them. The timing of
+//! operations is in `device`.
 //!
-//! Of several capacity limits the lowest counts. Not modelled: other programs' files that grow gradually.
+//! When capacity limits overlap, the lowest applies. Not modelled: gradual growth of other
+//! programs' files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
@@ -23,7 +24,7 @@ use crate::model::overlaps::Overlaps;
 use crate::world::due::Due;
 use crate::world::env::Env;
 
-/// What a power loss did to a disk.
+/// The result of a power loss on one disk.
 pub(crate) struct PowerLoss {
     pub survivors: Vec<Survivor>,
     pub lost_bytes: u64,
@@ -35,21 +36,22 @@ pub(crate) struct PowerLoss {
 pub(crate) struct Disk {
     host: usize,
     files: Files,
-    /// By handle.
+    /// The open files, by handle.
     open: BTreeMap<u64, FileNo>,
     cache: Cache,
     /// The files whose pages are in the cache.
     cached: BTreeSet<FileNo>,
     writeback_armed: bool,
     fsync_jitter: Weather,
-    /// Bytes by class, over all boots.
+    /// The bytes written by class, over all boots.
     written: BTreeMap<&'static str, u64>,
     io_faults: IoFaults,
-    /// Capacities in bytes.
+    /// The capacity limits that faults impose, in bytes.
     limits: Overlaps<u64>,
-    /// The files as they were when a line began, to be restored at its end.
+    /// A copy of the files from the start of a fault, to be restored when it ends. Keyed by plan
+    /// entry.
     backups: Vec<(usize, Files)>,
-    /// The lines that wiped it and have not ended.
+    /// The active plan entries that have wiped this disk.
     wipes: Overlaps<()>,
     losses: Losses,
 }
@@ -79,7 +81,7 @@ impl Disk {
         self.written.get(class).copied().unwrap_or(0)
     }
 
-    /// For each file: its path, its length, its durable bytes and its dirty bytes.
+    /// Returns the path, length, durable bytes and dirty bytes of each file.
     pub(in crate::world) fn describe_files(&self) -> Vec<(String, u64, u64, u64)> {
         let describe = |path: String| {
             let file = self.files.find(&path)?;
@@ -100,7 +102,7 @@ impl Disk {
         Ok(file)
     }
 
-    /// Returns whether the handle was open.
+    /// Closes a handle. Returns whether it was open.
     pub(super) fn close(&mut self, handle: u64) -> bool {
         self.open.remove(&handle).map(|file| self.files.close(file)).is_some()
     }
@@ -124,7 +126,7 @@ impl Disk {
         Ok(self.files.len(self.file(handle)?))
     }
 
-    /// Returns the file, and the answer for the writer.
+    /// Appends to a file. Returns the file and the result for the writer.
     pub(super) fn append(
         &mut self,
         env: &mut Env,
@@ -139,7 +141,7 @@ impl Disk {
         Ok((file, Done::Number(offset)))
     }
 
-    /// Returns the file, and the answer for the writer.
+    /// Writes extents to a file. Returns the file and the result for the writer.
     pub(super) fn write_at(
         &mut self,
         env: &mut Env,
@@ -200,7 +202,7 @@ impl Disk {
         self.read(file, offset, len)
     }
 
-    /// The random number for the duration of an fsync.
+    /// Samples the random number that determines the duration of an fsync.
     pub(super) fn sample_fsync(&mut self, env: &Env) -> u64 {
         self.fsync_jitter.draw(&env.draws, "disk", env.hosts.identity(self.host), env.now())
     }
@@ -221,7 +223,7 @@ impl Disk {
         self.io_faults.end_dir_fsync(env, &mut self.files, mark);
     }
 
-    /// How long a device job of this host takes under its faults.
+    /// Returns the duration of a device job of this host, including slowdowns from I/O faults.
     pub(super) fn prolong(&mut self, env: &mut Env, demand_ns: Time) -> Time {
         self.io_faults.prolong(env, demand_ns)
     }
@@ -253,7 +255,7 @@ impl Disk {
         self.cache.take(file)
     }
 
-    /// A job with bytes from [`Disk::take_dirty`] has finished, or was dropped.
+    /// Records that a job with bytes from [`Disk::take_dirty`] has finished or was dropped.
     pub(super) fn end_device_write(&mut self, file: FileNo, bytes: u64) {
         self.cache.landed(file, bytes);
     }
@@ -267,7 +269,8 @@ impl Disk {
         }
     }
 
-    /// The writeback timer expires: takes the dirty bytes of a file that is due, or sets the timer again.
+    /// Handles the writeback timer: takes the dirty bytes of a file that is due, or sets the timer
+    /// again.
     pub(super) fn take_writeback(&mut self, env: &mut Env) -> Option<(FileNo, u64)> {
         self.writeback_armed = false;
         let Some(file) = self.cache.writeback_due(env.now()) else {
@@ -288,14 +291,14 @@ impl Disk {
         self.open.clear();
     }
 
-    /// The process has died, and the page cache survives.
+    /// Handles a process crash. The page cache survives.
     pub(in crate::world) fn crash(&mut self, env: &mut Env) {
         self.files.crash();
         self.losses.collect(env, self.host, &mut self.files);
     }
 
-    /// Loses the page cache, so that the damage which it hid surfaces. Of what was not fsynced, what `exact`
-    /// records survives, or else a sample from `rng`.
+    /// Discards the page cache, which exposes any latent damage. The surviving part of the data
+    /// that was not fsynced is given by `exact` if set, and sampled from `rng` otherwise.
     pub(in crate::world) fn lose_power(
         &mut self,
         env: &mut Env,
@@ -314,11 +317,12 @@ impl Disk {
         let io_faults = &mut self.io_faults;
         let survivors = match exact {
             Some(record) => self.files.power_loss_exact(record, tear),
-            // Keeping nothing and keeping everything each find more bugs than a uniform share.
+            // Keeping nothing and keeping everything each find more bugs than keeping a uniformly
+            // random fraction.
             None => self.files.power_loss(
                 &mut |path, n| {
                     let kept = match rng.below(4) {
-                        // Only what survives can be torn.
+                        // Only surviving data can be torn.
                         0 | 1 if tearing.is_some() => n,
                         0 | 1 => 0,
                         2 => n,
@@ -342,7 +346,7 @@ impl Disk {
         PowerLoss { survivors, lost_bytes: lost, torn_sectors }
     }
 
-    /// Replaces all files with these, or with none.
+    /// Replaces all files with `files`, or wipes the disk if it is `None`.
     pub(in crate::world) fn replace(&mut self, env: &mut Env, files: Option<Files>) {
         self.losses.note_replacement();
         match files {
@@ -353,7 +357,7 @@ impl Disk {
     }
 }
 
-/// Faults, each under the line of the plan that causes it.
+/// Disk faults. `plan_entry` is the index of the planned fault.
 impl Disk {
     /// Leaves room for only `room` more bytes.
     pub fn fill(&mut self, line: usize, room: Size) {
@@ -366,8 +370,8 @@ impl Disk {
         self.files.set_limit(self.limits.all().min());
     }
 
-    /// Injects `kind` into operations on paths that begin with `prefix`. `key` is the key of the line's random
-    /// streams.
+    /// Injects `kind` into operations on paths that begin with `prefix`. `key` is the key of the
+    /// fault's random streams.
     pub fn begin_io_fault(
         &mut self,
         env: &Env,
@@ -387,7 +391,7 @@ impl Disk {
         self.wipes.put(line, ());
     }
 
-    /// Returns whether the line had wiped this disk.
+    /// Ends a wipe. Returns whether the plan entry had wiped this disk.
     pub fn end_wipe(&mut self, line: usize) -> bool {
         self.wipes.take(line).is_some()
     }
@@ -401,7 +405,8 @@ impl Disk {
         Some(self.backups.remove(index).1)
     }
 
-    /// The files below `prefix` that have sectors which may be corrupted, with the number of these.
+    /// Returns the files under `prefix` that have corruptible sectors, each with the number of such
+    /// sectors.
     pub fn corruptible(&self, prefix: &str, spares_end: bool) -> Vec<(FileNo, u64)> {
         let sectors = |path: String| {
             let sectors = self.files.sound_len(&path, spares_end) / SECTOR;
@@ -410,7 +415,8 @@ impl Disk {
         self.files.list(prefix).into_iter().filter_map(sectors).collect()
     }
 
-    /// Samples `count` sectors among those from [`Disk::corruptible`], and makes them unreadable or flips bits.
+    /// Picks `count` random sectors from the result of [`Disk::corruptible`], and makes them
+    /// unreadable or flips bits in them.
     pub fn corrupt(
         &mut self,
         env: &mut Env,
@@ -429,7 +435,7 @@ impl Disk {
                 sector -= if here { 0 } else { *sectors };
                 here
             });
-            let file = hit.expect("a sector of the total belongs to a file").0;
+            let file = hit.expect("every sampled sector belongs to a file").0;
             let range = (sector * SECTOR, SECTOR);
             if unreadable {
                 self.files.spoil(file, range, cause);

@@ -1,11 +1,14 @@
-//! Faults on single file operations: errors, fsyncs that lie, lost and misdirected writes, and slow episodes.
+//! Faults on individual file operations: errors, fsyncs that falsely report success, lost and
+//! misdirected writes, and slow periods.
 //!
-//! Each fault has its own random stream, keyed by its line in the scenario, the host, and the operation's
-//! millisecond and ordinal in it. So one fault shifts no sample of another, and one more operation none of the
-//! next millisecond. An operation asks the faults on its file in the order in which they began, and the first
-//! that hits decides. An injected error excuses a node that exits within a second.
+//! Each fault has a separate random stream. Its key is the fault's entry in the scenario, the host,
+//! and the operation's millisecond and ordinal within that millisecond. So one fault does not
+//! change another's samples, and an extra operation does not change the samples of the next
+//! millisecond. An operation checks the faults on its file in the order in which they began, and
+//! the first hit applies. An injected error excuses a node that exits within a second.
 //!
-//! Not modelled: errors of open, list, rename and the fsync of a directory; the time that a device spends on retries.
+//! Not modelled: errors from open, list, rename and directory fsync; the time that a device spends
+//! on retries.
 
 use std::collections::BTreeMap;
 use std::io::{Error, Result};
@@ -23,46 +26,49 @@ use crate::world::env::Env;
 /// The unit of corruption and of misdirected writes, in bytes.
 pub(super) const SECTOR: u64 = 512;
 
-/// What befalls single operations; shares are of operations.
+/// A kind of fault on individual file operations. Each `Ratio` is the fraction of operations
+/// affected.
 ///
-/// This enum is released and exhaustive, so another kind of fault needs a method of its own on `Control`.
+/// This enum is released and exhaustive, so a new kind of fault needs a separate method on
+/// `Control`.
 #[derive(Clone, Copy, Debug)]
 pub enum Trouble {
     /// Reads fail.
     ReadError(Ratio),
-    /// Writes fail and leave nothing.
+    /// Writes fail without writing anything.
     WriteError(Ratio),
-    /// Syncs fail. The pages count as clean; the device does not have them.
+    /// Fsyncs fail. The pages are marked clean although they never reached the device.
     SyncErrorClean(Ratio),
-    /// Syncs fail, and the contents are as before the writes.
+    /// Fsyncs fail, and the file reverts to its contents before the writes.
     SyncErrorReverts(Ratio),
-    /// Syncs fail, and every later one of that file until the next boot.
+    /// Fsyncs fail, and so does every later fsync of that file until the next boot.
     SyncErrorStays(Ratio),
-    /// Syncs say Ok and come true after so long (ns), or at the end.
+    /// Fsyncs report success, but the data becomes durable only after this delay (ns), or when the
+    /// fault ends.
     SyncLies(Option<Time>),
-    /// The next power loss undoes the latest operations on names; `synced` ones as well.
+    /// The next power loss undoes the most recent directory operations.
     NamesLost {
-        /// Syncs of the folder lie meanwhile.
+        /// If true, directory fsyncs falsely report success, so fsynced operations can be lost too.
         synced: bool,
     },
-    /// The device never sees a write.
+    /// Writes never reach the device.
     LoseWrite(Ratio, Shows),
-    /// A write lands at another place.
+    /// Writes go to the wrong location.
     Misdirect(Ratio, Shows),
-    /// The device is slow by episodes: how many times at least and at most, how long an episode and how
-    /// long a good time take at most (ns; a tenth of it at least).
+    /// The device alternates between slow and normal periods. Each period lasts between a tenth of
+    /// its maximum duration and the maximum.
     Episodes {
-        /// Times slower.
+        /// The minimum and maximum slowdown factor.
         factor: (u64, u64),
-        /// An episode.
+        /// The maximum duration of a slow period.
         slow_ns: Time,
-        /// Between two.
+        /// The maximum duration of a normal period.
         well_ns: Time,
     },
 }
 
 impl Trouble {
-    /// Whether the host may lose durable bytes over it without a trace.
+    /// Whether this fault can make the host lose durable data without a trace.
     pub(crate) fn forgets(self) -> bool {
         use Trouble::{LoseWrite, Misdirect, NamesLost, SyncLies};
         matches!(self, SyncLies(_) | NamesLost { synced: true } | LoseWrite(..) | Misdirect(..))
@@ -73,12 +79,13 @@ impl Trouble {
     }
 }
 
-/// What one line of the plan does to operations on paths that begin with `prefix`.
+/// One planned fault on operations on paths that begin with `prefix`.
 struct IoFault {
     line: usize,
-    /// The key of its samples for single operations.
+    /// The key of the fault's per-operation samples.
     key: u64,
-    /// For what is sampled in sequence: episodes, and directory operations at power losses.
+    /// The random stream for sequential samples: slow periods, and the directory operations that
+    /// survive a power loss.
     rng: Rng,
     prefix: String,
     kind: Trouble,
@@ -87,7 +94,8 @@ struct IoFault {
 }
 
 impl IoFault {
-    /// The slowdown factor of a job that begins now. It depends only on the time, not on the load.
+    /// Returns the slowdown factor of a job that begins now. The factor depends only on the time,
+    /// not on the workload.
     fn factor_at(&mut self, now: Time) -> u64 {
         let Trouble::Episodes { factor, slow_ns, well_ns } = self.kind else { return 1 };
         while self.period.0 <= now {
@@ -110,9 +118,10 @@ pub(super) fn io_error() -> Error {
 pub(super) struct IoFaults {
     host: usize,
     faults: Vec<IoFault>,
-    /// The millisecond and the ordinal of the last operation that a fault was asked about.
+    /// The millisecond and the ordinal of the last operation that was checked against the faults.
     last_operation: (Time, u64),
-    /// Files whose every fsync fails, with the boot for which that holds and the line that caused it.
+    /// The files on which every fsync fails, each with the affected boot and the plan entry that
+    /// caused it.
     broken: BTreeMap<FileNo, (u32, usize)>,
 }
 
@@ -128,7 +137,8 @@ impl IoFaults {
         self.faults.push(IoFault { line, key, rng, prefix: prefix.to_string(), kind, period });
     }
 
-    /// Ends a line's fault. What its fsyncs lied about becomes durable, unless another fault still lies.
+    /// Ends a plan entry's fault. Data whose fsync was faked becomes durable, unless another fault
+    /// still fakes fsyncs.
     pub fn end(&mut self, files: &mut Files, line: usize) {
         let Some(index) = self.faults.iter().position(|fault| fault.line == line) else { return };
         self.faults.remove(index);
@@ -140,8 +150,8 @@ impl IoFaults {
         }
     }
 
-    /// The first fault that hits this operation: its line, its kind, and its random stream. `share` gives the
-    /// probability for the kinds that apply.
+    /// Returns the first fault that hits this operation, as (plan entry, kind, random stream).
+    /// `fraction` returns the probability for the kinds that apply.
     #[inline]
     fn hit(
         &mut self,
@@ -166,7 +176,7 @@ impl IoFaults {
         })
     }
 
-    /// Counts an injected error, adds it to the digest as `what`, and returns it.
+    /// Counts an injected error, adds it to the digest under `name`, and returns it.
     fn fail(&self, env: &mut Env, line: usize, what: &str, file: FileNo) -> Result<()> {
         let now = env.now();
         env.faults.add_effects(line, 1);
@@ -231,7 +241,7 @@ impl IoFaults {
         }
     }
 
-    /// The device has finished an fsync: decides whether it succeeds, and what is durable.
+    /// Decides whether an fsync that the device has finished succeeds, and which data is durable.
     pub fn end_fsync(
         &mut self,
         env: &mut Env,
@@ -275,7 +285,7 @@ impl IoFaults {
         self.fail(env, line, "sync_error", file)
     }
 
-    /// The device has finished an fsync of the directory.
+    /// Handles a directory fsync that the device has finished.
     pub fn end_dir_fsync(&self, env: &mut Env, files: &mut Files, mark: SyncMark) {
         match self.faults.iter().find(|fault| fault.kind.lies_about_directory()) {
             None => files.sync_end(mark),
@@ -290,19 +300,21 @@ impl IoFaults {
         self.faults.iter_mut().find(|fault| matches!(fault.kind, Trouble::NamesLost { .. }))
     }
 
-    /// How many of `n` directory operations survive a power loss, if a fault makes it lose some.
+    /// Returns how many of `n` directory operations survive a power loss, or `None` if no
+    /// `NamesLost` fault is active.
     pub fn dir_ops_kept(&mut self, n: u64) -> Option<u64> {
         Some(self.names_lost()?.rng.below(n.max(1)))
     }
 
-    /// Counts the directory operations that a power loss has undone as effects of that fault.
+    /// Counts the directory operations that a power loss has undone as effects of the `NamesLost`
+    /// fault.
     pub fn count_lost_dir_ops(&mut self, env: &mut Env, count: u64) {
         if let Some(fault) = self.names_lost() {
             env.faults.add_effects(fault.line, count);
         }
     }
 
-    /// How long a device job takes that would take `demand_ns` without faults.
+    /// Returns the duration of a device job that would take `demand_ns` without faults.
     pub fn prolong(&mut self, env: &mut Env, demand_ns: Time) -> Time {
         let mut worst = (1, None);
         for fault in &mut self.faults {

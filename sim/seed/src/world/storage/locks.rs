@@ -1,12 +1,13 @@
-//! File locks. A file that is opened `Locked` is held by that handle until it is closed or the process ends.
-//! Below `common/` a lock excludes all hosts, as on a directory that all of them have mounted.
+//! File locks. A handle that opens a file as `Locked` holds the lock until the handle is closed or
+//! the process ends. A lock under `common/` excludes all hosts, as on a directory that all of them
+//! have mounted.
 //!
-//! Not modelled: shared contents of `common/`; each host has its own.
+//! Not modelled: shared contents of `common/`. Each host has a separate copy.
 
 use std::collections::BTreeMap;
 use std::io::{Error, ErrorKind, Result};
 
-/// The host and handle that hold each lock, by host (`None` for all) and path.
+/// The host and handle that hold each lock, keyed by host (`None` for all hosts) and path.
 #[derive(Default)]
 pub(super) struct Locks(BTreeMap<(Option<usize>, String), (usize, u64)>);
 

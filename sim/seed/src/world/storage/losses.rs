@@ -1,4 +1,5 @@
-//! What faults have done to the durable data of one disk. Checks use it to excuse a host.
+//! Tracks the durable data that faults have destroyed on one disk. Checks use this to excuse a
+//! host.
 
 use crate::event::KernelEvent;
 use crate::model::files::Files;
@@ -9,14 +10,15 @@ use crate::world::env::Env;
 pub(crate) struct Losses {
     damaged: bool,
     forgot: bool,
-    /// Some of what it lost cannot be found by any read: directory entries, ends of files, or the whole disk.
+    /// Some of the loss cannot be detected by any read: directory entries, file tails or the whole
+    /// disk are missing.
     gone: bool,
     /// The current boot has read corrupt data.
     read_corrupt: bool,
 }
 
 impl Losses {
-    /// Whether durable bytes are gone or changed.
+    /// Whether durable bytes are missing or changed.
     pub fn is_damaged(&self) -> bool {
         self.damaged
     }
@@ -39,14 +41,15 @@ impl Losses {
         self.read_corrupt = false;
     }
 
-    /// The whole disk was replaced, with what was damaged on it.
+    /// Records that the whole disk was replaced, which also removes its damaged data.
     pub(super) fn note_replacement(&mut self) {
         self.damaged = false;
         self.forgot = true;
         self.gone = true;
     }
 
-    /// Takes over the damage that has surfaced in the host's files, counts it, and records it.
+    /// Takes the newly exposed damage from the host's files, counts it as fault effects, and emits
+    /// an event.
     pub(super) fn collect(&mut self, env: &mut Env, host: usize, files: &mut Files) {
         let toll = files.take_toll();
         self.damaged |= toll.damaged;

@@ -1,9 +1,10 @@
-//! Storage: the disk of each host, and the block devices behind them. `model::files` says what a disk holds,
-//! and `model::disk` how long an operation takes.
+//! Storage: the disk of each host, and the underlying block devices. `model::files` models a disk's
+//! contents, and `model::disk` the duration of operations.
 //!
-//! Directory operations and truncation take effect immediately. A write goes to the page cache immediately and
-//! returns after the copy. Uncached reads and fsyncs queue on the device, which its hosts and their I/O classes
-//! share fairly. What an fsync covers is fixed when it is submitted.
+//! Directory operations and truncation take effect immediately. A write goes to the page cache
+//! immediately and returns after the copy. Uncached reads and fsyncs queue on the device, which is
+//! shared fairly among its hosts and their I/O classes. The data that an fsync covers is fixed when
+//! the fsync is submitted.
 
 mod device;
 mod disk;
@@ -36,7 +37,7 @@ use volumes::Volumes;
 #[derive(Default)]
 pub(crate) struct Storage {
     law: DiskLaw,
-    /// By host.
+    /// Indexed by host.
     disks: Vec<Disk>,
     volumes: Volumes,
     locks: Locks,
@@ -139,7 +140,8 @@ impl Storage {
         self.finish_write(env, host, outcome, bytes, class)
     }
 
-    /// Makes the writer wait for the copy, or for the device if the page cache is over its dirty limit.
+    /// Makes the writer wait for the copy into the page cache, or for the device if the cache is
+    /// over its dirty limit.
     fn finish_write(
         &mut self,
         env: &mut Env,
@@ -229,7 +231,8 @@ impl Storage {
         ticket
     }
 
-    /// Writes back old dirty pages. That takes the device's time, but only an fsync makes them durable.
+    /// Writes back old dirty pages. Writeback uses device time, but only an fsync makes the pages
+    /// durable.
     pub(super) fn writeback(&mut self, env: &mut Env, host: usize) {
         if let Some((file, bytes)) = self.disks[host].take_writeback(env) {
             let job = Job { host, file, bytes, kind: JobKind::Writeback };
@@ -289,12 +292,14 @@ impl Storage {
         }
     }
 
-    /// Closes the files of a process and drops its jobs. What these were writing never becomes durable.
+    /// Closes a process's files and drops its device jobs. The data that those jobs were writing
+    /// never becomes durable.
     pub(super) fn end_process(&mut self, env: &mut Env, host: usize) {
         self.disks[host].end_process();
         self.locks.unlock_all(host);
         for device in self.volumes.devices_of(host) {
-            // A job that is complete by now counts, even for a process that dies at this instant.
+            // A job that has finished by now takes effect, even if the process dies at this
+            // instant.
             self.advance_device(env, device);
             for job in self.volumes[device].drop_jobs_of(env.now(), host) {
                 self.disks[host].end_device_write(job.file, job.bytes);
@@ -310,7 +315,8 @@ impl Storage {
         }
     }
 
-    /// Slows the host's first device by a factor, for a line of the plan, or ends that with `None`.
+    /// Sets a plan entry's slowdown factor for the host's first device, or removes it if `factor`
+    /// is `None`.
     pub fn set_slowdown(&mut self, env: &mut Env, host: usize, line: usize, factor: Option<u64>) {
         self.device_mut(host).set_slowdown(env, line, factor);
         self.advance_device(env, self.volumes.first_device(host));

@@ -1,7 +1,8 @@
-//! Torn writes: a power loss leaves some sectors of what survives as they were, or as garbage.
+//! Torn writes: after a power loss, some sectors of the surviving data have their old contents or
+//! contain garbage.
 //!
-//! The fates of the sectors are not recorded in an artifact. They are keyed by the line of the plan, the host,
-//! the file and the sector, so a replay samples the same again.
+//! An artifact does not record the outcome for each sector. The samples are keyed by the plan
+//! entry, the host, the file and the sector, so a replay gets the same outcomes.
 
 use host::Rng;
 use host::unit::Ratio;
@@ -10,21 +11,22 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::draw::{Draws, mix};
 use crate::model::files::Sector;
 
-/// How a power loss tears what was on its way to the device.
+/// The parameters for tearing the writes that were in progress at a power loss.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tearing {
-    /// Bytes of a sector.
+    /// The sector size in bytes.
     pub sector: u64,
-    /// The share of sectors that are not there.
+    /// The fraction of sectors that were not written.
     pub missing: Ratio,
-    /// The share of sectors that are neither the old nor the new.
+    /// The fraction of sectors that hold neither the old nor the new data.
     pub garbage: Ratio,
-    /// What the fates are keyed by.
+    /// The key of the random streams for the sector outcomes.
     pub key: u64,
 }
 
 impl Tearing {
-    /// The fate of each sector of each file of a host, asked file by file in ascending order.
+    /// Returns a function that samples the outcome of each sector. Call it file by file, in
+    /// ascending sector order.
     pub(super) fn fates(
         self,
         draws: Draws,

@@ -1,8 +1,9 @@
-//! Which device a file is on. Each host has a first device, which the nodes may share
-//! (`profile.disk_devices`). A path below `volumes/NAME/` is on a further device with the same constants.
+//! Maps files to devices. Each host has a first device, which the nodes may share
+//! (`profile.disk_devices`). A path under `volumes/NAME/` is on an additional device with the same
+//! profile constants.
 //!
-//! Not modelled: a dirty limit, a capacity and a directory for each device (a host has one of each); further
-//! devices that hosts share.
+//! Not modelled: a separate dirty limit, capacity and directory for each device (a host has one of
+//! each); additional devices that are shared between hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
@@ -18,11 +19,11 @@ use crate::world::env::Env;
 pub(super) struct Volumes {
     devices: Vec<Device>,
     lanes: u64,
-    /// By host.
+    /// The first device of each host.
     first: Vec<usize>,
-    /// By host and name of the volume.
+    /// The additional devices, by host and volume name.
     further: BTreeMap<(usize, String), usize>,
-    /// The files that are on a further device.
+    /// The device of each file that is on an additional device.
     files: BTreeMap<(usize, FileNo), usize>,
 }
 
@@ -52,7 +53,7 @@ impl Volumes {
         volumes
     }
 
-    /// Records the device of a file that was opened by this path.
+    /// Records the device of a file that was opened as `path`.
     pub fn place(&mut self, host: usize, path: &str, file: FileNo) {
         let Some(volume) = volume_of(path) else { return };
         let device = self.further.entry((host, volume.to_string())).or_insert_with(|| {
@@ -66,7 +67,7 @@ impl Volumes {
         self.first[host]
     }
 
-    /// The directory, as file 0, is on the first device.
+    /// Returns the device that holds a file. The directory (file 0) is on the first device.
     pub fn device_of(&self, host: usize, file: FileNo) -> usize {
         self.files.get(&(host, file)).copied().unwrap_or(self.first[host])
     }
