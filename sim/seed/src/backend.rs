@@ -1,6 +1,6 @@
-//! The simulated backend of the seam: one per boot of a host. It translates requests into acts on the world,
-//! and does nothing once its boot is over or the run has ended.
-//! What needs the thread, the clock or the disk of a host is decided in `world`; here is no law.
+//! The simulated backend of the host interface, one instance per boot of a host. It translates
+//! requests into operations on the world, and does nothing once its boot or the run has ended. CPU,
+//! clock and disk behaviour is modelled in `world`, not here.
 
 use std::io;
 use std::task::{Context, Poll, ready};
@@ -18,10 +18,10 @@ use crate::shared::{Lent, Shared};
 use crate::task::spawn;
 use crate::world::{RequestKind, World};
 
-/// A ticket of an ended boot: it never completes.
+/// The ticket returned for a request made after the boot has ended. It never completes.
 const NEVER: Ticket = Ticket::MAX;
 
-/// One boot of a simulated host.
+/// The backend for one boot of a simulated host.
 pub struct SimBackend {
     shared: Shared,
     host: usize,
@@ -34,26 +34,27 @@ impl SimBackend {
         SimBackend { shared, host, boot, name }
     }
 
-    /// The world, unless this boot is over.
+    /// Borrows the world, or returns `None` if this boot has ended.
     #[inline(always)]
     fn world(&self) -> Option<Lent<World>> {
         let world = self.shared.world_if_any()?;
         world.env.hosts[self.host].is_in_boot(self.boot).then_some(world)
     }
 
-    /// Does something to the world, unless this boot is over.
+    /// Calls the closure with the world, or returns `None` if this boot has ended.
     fn act<T>(&self, act: impl FnOnce(&mut World) -> T) -> Option<T> {
         self.world().map(|mut world| act(&mut world))
     }
 
-    /// Does something to the world even if this boot is over, unless the run is.
+    /// Calls the closure with the world even if this boot has ended. Returns `None` if the run has
+    /// ended.
     #[inline]
     fn act_in_any_boot<T>(&self, act: impl FnOnce(&mut World) -> T) -> Option<T> {
         self.shared.world_if_any().map(|mut world| act(&mut world))
     }
 }
 
-/// Passes a request to the owner of its resource.
+/// Routes a request to the subsystem that owns its resource.
 #[inline(always)]
 fn submit(world: &mut World, host: usize, op: Op) -> Ticket {
     let World { env, network, storage, cpus, clocks, memory, .. } = world;
@@ -68,7 +69,7 @@ fn submit(world: &mut World, host: usize, op: Op) -> Ticket {
         Op::Len { file } => storage.disk(host).file_len(file).map(Done::Number),
         Op::Space => Ok(Done::Number(storage.disk(host).files().space_left())),
         Op::Listen { addr } => network.listen(env, host, &addr),
-        // These may take their time.
+        // The remaining operations may complete asynchronously.
         Op::Sleep { until } => return clocks[host].submit_sleep(env, until),
         Op::Append { file, data, class } => {
             return storage.submit_append(env, host, file, data, class);
@@ -226,7 +227,7 @@ impl Arm for SimBackend {
     }
 
     fn leave(&self, remains: Remains) {
-        // A boot leaves this while it ends, so it may be over.
+        // A boot calls this while it shuts down, so it may already have ended.
         self.act_in_any_boot(|world| world.env.hosts[self.host].leave(self.boot, remains));
     }
 

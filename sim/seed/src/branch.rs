@@ -1,12 +1,15 @@
-//! Branches: a seed's run up to an instant, and other draws from there on.
+//! Branches: runs that match a seed's run up to a given time and use different randomness
+//! afterwards.
 //!
-//! Up to the instant a branch is its seed's run, event by event. Then every draw that is keyed is drawn under
-//! the branch's number: weather, loads, timeouts that nodes draw from then on, the rest of the plan (lines
-//! that have not acted are forgotten, and those of a new plan take their place), and the interleaving of
-//! tasks. What acts already goes on to its end.
+//! Up to the branch point, a branch repeats its seed's run event by event. From then on, every
+//! keyed random stream also depends on the branch's number. This covers jitter, workloads, timeouts
+//! that nodes sample later, task interleaving and the rest of the plan: faults that have not fired
+//! are replaced by those of a new plan. Faults that are already active run to their end.
 //!
-//! Left out: draws that are under way, such as an election timeout that a node has already drawn.
-//! Source: VOPR's and Antithesis' exploration from snapshots; here the prefix is run again instead.
+//! Values that were sampled before the branch point, such as a node's current election timeout, are
+//! not resampled.
+//!
+//! Source: exploration from snapshots in VOPR and Antithesis. Here the prefix is re-run instead.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,17 +18,18 @@ use host::unit::{parse_instant, show};
 
 use crate::Time;
 
-/// Where a run leaves its seed's draws.
+/// The point at which a run switches from its seed's random streams to different ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Branch {
-    /// When, in nanoseconds since the start of the run; what is due at that very time comes after.
+    /// The time of the branch point, in nanoseconds since the start of the run. Events due at
+    /// exactly this time run after it.
     pub at: Time,
-    /// Which of the branches there.
+    /// Distinguishes the branches that start at the same time.
     pub number: u64,
 }
 
 impl Branch {
-    /// Parses `1.25s:3`; the time may be one that a story printed.
+    /// Parses `TIME:NUMBER`, such as `1.25s:3`. The time may be copied from a timeline.
     pub fn parse(text: &str) -> Result<Branch, String> {
         let wrong = || format!("`{text}` is not TIME:NUMBER, such as 1.25s:3");
         let (at, number) = text.split_once(':').ok_or_else(wrong)?;
@@ -47,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_branch_is_rejected() {
         for text in ["", "1s", "1:2", "1s:x", ":", "1s:-1"] {
             assert!(Branch::parse(text).is_err(), "{text}");
         }
@@ -55,7 +59,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_branch_survives_printing(at in 0u64..10_000_000_000_000, number: u64) {
+        fn branch_round_trips_through_text(at in 0u64..10_000_000_000_000, number: u64) {
             let branch = Branch { at, number };
             prop_assert_eq!(Branch::parse(&branch.to_string()), Ok(branch));
         }

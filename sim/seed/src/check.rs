@@ -1,6 +1,9 @@
-//! Claims: what must always hold, what must come about once everything is healed, what should be seen now
-//! and then, and what is merely measured. A check sees facts one by one, in O(1) where that is possible,
-//! and never injects anything; the truth about durability is the kernel's, not a node's word.
+//! The [`Check`] trait and its types. A check tests an invariant, a property that must hold after
+//! all faults are healed, or a condition that should occur in some runs, or it only collects
+//! metrics.
+//!
+//! A check sees events one at a time, in O(1) where possible, and never injects anything. It gets
+//! the durability of data from the simulator, not from what a node reports.
 
 use std::any::{Any, TypeId};
 
@@ -11,26 +14,26 @@ pub use crate::event::Instants;
 use crate::evidence::Evidence;
 use crate::world::World;
 
-/// One fact as a check sees it.
+/// An event with its time and origin, as passed to a check.
 pub struct Fact<'a> {
     /// Virtual time in nanoseconds.
     pub at: Time,
-    /// Whose fact it is: an index into the run's hosts; nodes come first.
+    /// The index of the host that emitted the event. Nodes come before clients.
     pub host: usize,
-    /// The boot of that host, counted from 1.
+    /// The boot number of the emitting host, counted from 1.
     pub boot: u32,
-    /// What happened.
+    /// The event itself. Use [`Fact::get`] to downcast it.
     pub event: &'a dyn Event,
 }
 
 impl Fact<'_> {
-    /// The event, if it is one of that type.
+    /// Returns the event if it is of type `T`.
     pub fn get<T: Event>(&self) -> Option<&T> {
         (self.event as &dyn Any).downcast_ref()
     }
 }
 
-/// What a check may ask of the machinery.
+/// A check's read-only view of the simulator's state.
 pub struct View<'a> {
     pub(crate) world: &'a World,
     pub(crate) roles: &'a [Option<Role>],
@@ -42,27 +45,27 @@ impl View<'_> {
         self.world.now()
     }
 
-    /// How many hosts run the node under test; they are hosts `0..nodes`.
+    /// The number of hosts that run the node under test. They are hosts `0..nodes`.
     pub fn nodes(&self) -> usize {
         self.world.env.hosts.nodes().len()
     }
 
-    /// How many hosts there are, clients among them.
+    /// The number of hosts, including clients.
     pub fn hosts(&self) -> usize {
         self.world.env.hosts.len()
     }
 
-    /// When the run passed from phase to phase.
+    /// The times of the run's phase changes so far.
     pub fn instants(&self) -> Instants {
         self.world.progress.instants()
     }
 
-    /// How many tasks the host's process has.
+    /// The number of tasks in the host's process.
     pub fn tasks(&self, host: usize) -> usize {
         self.world.env.scheduler.tasks_of(host).len()
     }
 
-    /// How many tasks the host's process has spawned, over all its boots.
+    /// The number of tasks that the host has spawned, over all its boots.
     pub fn spawned(&self, host: usize) -> u64 {
         self.world.env.scheduler.spawned(host)
     }
@@ -82,55 +85,59 @@ impl View<'_> {
         self.world.env.hosts[host].is_paused()
     }
 
-    /// Whether frames that `a` sends now arrive at `b` without a fault having to end first.
+    /// Whether messages that `a` sends now can reach `b` without waiting for a fault to end.
     pub fn reaches(&self, a: usize, b: usize) -> bool {
         !self.world.network.is_silent((a, b))
     }
 
-    /// Whether some node is down or paused, or some node does not hear another.
+    /// Whether any node is down, paused or unreachable from another node.
     pub fn disturbed(&self) -> bool {
         let env = &self.world.env;
         env.hosts.nodes().any(|h| !self.live(h) || self.paused(h))
             || self.world.network.any_node_is_unheard(env)
     }
 
-    /// Whether a fault took or changed bytes of the host's disk that were durable.
+    /// Whether a fault has destroyed or changed durable bytes on the host's disk.
     pub fn damaged(&self, host: usize) -> bool {
         self.world.storage.disk(host).losses().is_damaged()
     }
 
-    /// Whether the host lost durable bytes or names such that nobody could notice for sure.
+    /// Whether the host has lost durable bytes or directory entries in a way that cannot be
+    /// reliably detected.
     pub fn forgot(&self, host: usize) -> bool {
         self.world.storage.disk(host).losses().has_forgotten()
     }
 
-    /// Whether the host's node refused to serve from such a disk; it stays down.
+    /// Whether the host's node refused to serve because of disk damage or data loss. Such a node
+    /// stays down.
     pub fn refused(&self, host: usize) -> bool {
         self.world.env.hosts[host].has_refused()
     }
 
-    /// Whether the cluster had not come back from the blackout when reading back began. What cannot be read
-    /// then may be there all the same; what reads as missing is gone whatever else was late.
+    /// Whether the cluster had not yet recovered from the final fault when read-back began. In that
+    /// case an unreadable key may still exist, but a key that reads as missing is still lost.
     pub fn overdue(&self) -> bool {
         self.world.progress.is_overdue()
     }
 
-    /// How many bytes of a file would survive a power loss now, counted from its beginning.
+    /// The length of the prefix of a file that would survive a power loss now.
     pub fn durable_len(&self, host: usize, path: &str) -> u64 {
         self.world.storage.disk(host).files().durable_len(path)
     }
 
-    /// The virtual time at which the host's monotonic clock shows `mono_ns`, if it goes on as it goes now.
+    /// The virtual time at which the host's monotonic clock reads `mono_ns`, assuming that it keeps
+    /// its current rate.
     pub fn true_time(&self, host: usize, mono_ns: u64) -> Time {
         self.world.clocks[host].true_time(Mono(mono_ns))
     }
 
-    /// The boot of the host's process, counted from 1.
+    /// The host's current boot number, counted from 1.
     pub fn boot(&self, host: usize) -> u32 {
         self.world.env.hosts[host].boot()
     }
 
-    /// Bytes that the host's node has written to files under this class, over all its boots.
+    /// Bytes that the host's node has written to files with the I/O class `class`, over all its
+    /// boots.
     pub fn written(&self, host: usize, class: &str) -> u64 {
         self.world.storage.disk(host).written(class)
     }
@@ -142,17 +149,17 @@ impl View<'_> {
         found.map(|file| files.len(file)).sum()
     }
 
-    /// Bytes that the host's process holds in memory.
+    /// The current memory use of the host's process, in bytes.
     pub fn held(&self, host: usize) -> u64 {
         if self.live(host) { self.world.memory.heap(host).held() } else { 0 }
     }
 
-    /// The most that it has held, over all its boots.
+    /// The host's peak memory use in bytes, over all its boots.
     pub fn held_max(&self, host: usize) -> u64 {
         self.world.memory.heap(host).peak()
     }
 
-    /// Bytes that it has allocated, over all its boots.
+    /// The total bytes that the host has allocated, over all its boots.
     pub fn allocated(&self, host: usize) -> u64 {
         self.world.memory.heap(host).allocated()
     }
@@ -167,60 +174,61 @@ impl View<'_> {
         self.world.env.observation.is_on()
     }
 
-    /// What the host said it is: `leader`, `follower` ...
+    /// The role that the host last reported, such as `leader` or `follower`.
     pub fn role(&self, host: usize) -> Option<&'static str> {
         self.roles.get(host).copied().flatten().map(|r| r.word)
     }
 }
 
-/// What a check objects to.
+/// A violation that a check found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The hosts concerned.
+    /// The indices of the hosts involved.
     pub hosts: Vec<usize>,
-    /// One sentence.
+    /// A one-sentence description of the violation.
     pub text: String,
 }
 
 impl Finding {
-    /// A finding about one host.
+    /// Creates a finding that involves one host.
     pub fn at(host: usize, text: impl Into<String>) -> Finding {
         Finding { hosts: vec![host], text: text.into() }
     }
 }
 
-/// Whether something that must come about has come about.
+/// Whether an `eventually` property currently holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It holds now.
+    /// The property holds now.
     Holds,
-    /// It does not; what is awaited, and by whom.
+    /// The property does not hold yet. The text names what is missing, and on which hosts.
     Awaits(String),
 }
 
-/// What a check let pass although it is not as promised, for faults that were allowed account for it.
+/// Broken guarantees that a check tolerated because the faults that the scenario allows explain
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Excused {
-    /// The measure that counts such cases.
+    /// The name of the metric that counts these cases.
     pub name: &'static str,
-    /// How many there are; none is said as well.
+    /// The number of cases. A count of zero is reported too.
     pub count: u64,
-    /// One sentence about them.
+    /// A one-sentence description of the cases.
     pub text: String,
 }
 
-/// What a check comes to once the run is over.
+/// A check's result at the end of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Conclusion {
-    /// Nothing is wrong, or it was said before.
+    /// The check found no violation, or has already reported it.
     Holds,
-    /// Something is.
+    /// The check found a violation.
     Violated(Finding),
-    /// It could not be decided; why.
+    /// The check could not decide, for the given reason.
     Undecided(String),
 }
 
-/// The unit of a measure.
+/// The unit of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// The value is in nanoseconds and is shown in milliseconds.
@@ -236,10 +244,10 @@ pub enum Unit {
 }
 
 impl Unit {
-    /// All there are.
+    /// All units.
     pub const ALL: [Unit; 5] = [Unit::Time, Unit::Bytes, Unit::Rate, Unit::Count, Unit::Ratio];
 
-    /// As `--format json` names it.
+    /// The unit's name in `--format json` output.
     pub fn word(self) -> &'static str {
         match self {
             Unit::Time => "ms",
@@ -251,14 +259,14 @@ impl Unit {
     }
 }
 
-/// A number that a run has.
+/// A metric of one run: a name, a value and a unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Measure {
-    /// Its name; unit or statistic last.
+    /// The metric's name, which ends with the unit or the statistic, as in `write_p99`.
     pub name: &'static str,
-    /// In the unit's smallest part.
+    /// The value as an integer, scaled as [`Unit`] describes.
     pub value: u64,
-    /// The unit.
+    /// The unit and scale of `value`.
     pub unit: Unit,
 }
 
@@ -273,17 +281,17 @@ impl Measure {
     }
 }
 
-/// Which facts a check takes notice of.
+/// The event types that a check subscribes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hears {
-    /// All of them.
+    /// Every event.
     Everything,
-    /// Events of these types. Others would change nothing in it, so it is not asked.
+    /// Only events of these types. The check is not called for others, which would not affect it.
     Only(&'static [TypeId]),
 }
 
 impl Hears {
-    /// Whether events of this type are among them.
+    /// Whether events of the given type pass the filter.
     pub fn covers(self, event: TypeId) -> bool {
         match self {
             Hears::Everything => true,
@@ -293,20 +301,20 @@ impl Hears {
 }
 
 host::settings! {
-    /// What kind of property a check watches.
+    /// The kind of property that a check tests.
     pub enum Property {
         /// Must hold at every moment.
         Always = "always",
-        /// Must come about after everything is healed.
+        /// Must become true after all faults are healed.
         Eventually = "eventually",
-        /// Should be seen now and then in a sweep.
+        /// Should occur in at least some runs of a sweep.
         Sometimes = "sometimes",
-        /// Claims nothing; measures, in every run.
+        /// Asserts nothing and only collects metrics, in every run.
         Measures = "measures",
     }
 }
 
-/// What happens to all nodes at once, before clients read back.
+/// The fault that hits all nodes simultaneously before clients read their data back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FinalFault {
@@ -329,75 +337,83 @@ pub struct CheckSettings {
     pub consistency: Option<String>,
     /// `check.final_fault`.
     pub final_fault: FinalFault,
-    /// Whether the scenario names no check, and has its node's defaults.
+    /// Whether the scenario lists no checks and therefore uses its node's default checks.
     pub is_default: bool,
 }
 
-/// A claim at work on one run.
+/// A check's state and logic for one run.
 pub trait Check: Send {
-    /// Takes the scenario's settings, before the first fact. An error names the key that is wrong.
+    /// Applies the scenario's settings before the first event. An error names the invalid key.
     fn configure(&mut self, _settings: &CheckSettings) -> Result<(), String> {
         Ok(())
     }
 
-    /// Which facts it takes notice of, the same for as long as it lives. Most facts concern few checks,
-    /// and asking all of them costs more than what they do.
+    /// Returns the event types that the check subscribes to. The result must never change. Most
+    /// events concern few checks, and calling every check would cost more than the checks' own
+    /// work.
     fn hears(&self) -> Hears {
         Hears::Everything
     }
 
-    /// Whether, of a type that it hears, it has no use for any event with the word of this one. Asked once
-    /// for each word; worth saying of those that come with every entry of a log.
+    /// Whether the check can skip all events with the same name as this one, although it subscribes
+    /// to their type. Called once per event name. Worth implementing for events that are emitted
+    /// for every log entry.
     fn ignores(&self, _event: &dyn Event) -> bool {
         false
     }
 
-    /// Takes notice of a fact. An `Err` is a violation.
+    /// Processes one event. An `Err` is a violation.
     fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding>;
 
-    /// The verdict of a check that needs the whole history. Asked once, after the last fact, and
-    /// only of runs that no other check has failed.
+    /// Returns the result of a check that needs the whole history. Called once, after the last
+    /// event, and only if no other check has failed the run.
     fn conclude(&mut self, _view: &View<'_>) -> Conclusion {
         Conclusion::Holds
     }
 
-    /// For `eventually`: whether it holds now. Asked after everything is healed.
+    /// For `eventually` checks: returns whether the property holds now. Called after all faults are
+    /// healed.
     fn standing(&self, _view: &View<'_>) -> Standing {
         Standing::Holds
     }
 
-    /// For `eventually`: whether the cluster is back after the blackout, however late other things were.
-    /// `None` if this claim does not know: then it is as long as the claim holds, or is expected to fail.
+    /// For `eventually` checks: whether the cluster has recovered from the final fault, even if it
+    /// missed earlier deadlines. With `None`, the cluster counts as recovered if the property holds
+    /// or is expected to fail.
     fn is_back(&self, _view: &View<'_>) -> Option<bool> {
         None
     }
 
-    /// For `sometimes`: how often it was seen.
+    /// For `sometimes` checks: the number of times that the condition occurred.
     fn count(&self) -> u64 {
         0
     }
 
-    /// Whether it reads back what was promised: a run ends with a blackout if one of its checks does.
+    /// Whether the check needs clients to read back acknowledged data. If any check does, the run
+    /// ends with the final fault and a read-back.
     fn reads_back(&self) -> bool {
         false
     }
 
-    /// How much it examined, and why a pass would mean nothing if that is so. Asked once, after `conclude`.
+    /// Returns how much the check examined and any reasons why a pass would be vacuous. Called
+    /// once, after `conclude`.
     fn evidence(&self, _view: &View<'_>) -> Evidence {
         Evidence::default()
     }
 
-    /// For `measures`: whether it also hears what happens before the load and after the metrics close.
+    /// For `measures` checks: whether the check also receives events before the load phase and
+    /// after the metrics close.
     fn hears_whole_run(&self) -> bool {
         false
     }
 
-    /// What it excused, in the blackout as well. Asked once, after the last fact.
+    /// Returns the cases that the check tolerated, including those during the final fault. Called
+    /// once, after the last event.
     fn excused(&self) -> Option<Excused> {
         None
     }
 
-    /// What it measured, up to the moment the measures close.
+    /// Returns the check's metrics, collected up to the time at which the metrics close.
     fn measures(&self, _view: &View<'_>) -> Vec<Measure> {
         Vec::new()
     }

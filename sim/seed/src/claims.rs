@@ -1,11 +1,17 @@
-//! Claims: rows of a report that a scenario stands for. A row says what the report prints, which measure
-//! of ours is that figure, and on what our figure rests: it is `predicted`, or one of its constants was
-//! `fitted` to it, or it rests on a `charged` cost, or it is an `input`, or the system's own source says
-//! otherwise (`contradicted`), which is a finding and no failure.
+//! Claims: rows of a published report that a scenario reproduces. A row gives the published figure,
+//! the metric that corresponds to it, and the basis of the simulated figure:
 //!
-//! Reading a scenario resolves the words of its rows, and that is all: rows change nothing of a run and are
-//! not among the values in force. Whether a row is borne out takes many seeds, and `kernel::claims` judges
-//! it. Source: the reports themselves; sentences of a report are not copied here, figures are.
+//! - `predicted`: no constant was taken from this row.
+//! - `fitted`: a constant was fitted to this row.
+//! - `charged`: the figure depends on a cost that the profile charges.
+//! - `input`: the figure is a setting of the scenario.
+//! - `contradicted`: the system's source code disagrees with the report. This is a finding, not a
+//!   failure.
+//!
+//! Reading a scenario only resolves the names in its rows. Rows do not affect a run and are not
+//! among its effective settings. Confirming a row takes many seeds and is done in `kernel::claims`.
+//!
+//! Source: the reports themselves. Only their figures are copied, not their text.
 
 pub mod figure;
 
@@ -16,140 +22,150 @@ use crate::registry::{Registry, unknown};
 
 use figure::Printed;
 
-/// Seeds of a scenario with claims, unless it says otherwise.
+/// The default for `claim_seeds`.
 const SEEDS: u64 = 200;
-/// More than this is a slip of the pen.
+/// The maximum for `claim_seeds`. A larger value is assumed to be a typo.
 const SEEDS_MAX: u64 = 100_000;
 
-/// On what our figure rests.
+/// The basis of a claim's simulated figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// None of its constants was taken from this row.
+    /// No constant of the profile was taken from this row.
     Predicted,
-    /// A constant of its profile was.
+    /// A constant of the profile was fitted to this row.
     Fitted,
-    /// It rests on a charged cost.
+    /// The figure depends on a cost that the profile charges.
     Charged,
-    /// It was put in.
+    /// The figure is a setting of the scenario, not a result.
     Input,
-    /// The system's own source says otherwise.
+    /// The system's source code disagrees with the report.
     Contradicted,
 }
 
 impl Role {
-    /// Words and their meaning.
+    /// Each role's keyword and description.
     pub const WORDS: [(&'static str, &'static str); 5] = [
-        ("predicted", "No constant of its profile was taken from this row."),
-        ("fitted", "A constant of its profile names this row in `fitted_on`; not a prediction."),
-        ("charged", "It rests on the price of a kind of work, which a profile charges."),
-        ("input", "It was put in: a setting of the scenario, not something that came out."),
+        ("predicted", "No constant of the scenario's profile was taken from this row."),
+        (
+            "fitted",
+            "A constant of the scenario's profile lists this row in `fitted_on`, so the figure \
+             is not a prediction.",
+        ),
+        ("charged", "The figure depends on the cost that a profile charges for a kind of work."),
+        ("input", "The figure is a setting of the scenario, not a result."),
         (
             "contradicted",
-            "The system's own source, or its report elsewhere, says otherwise; the note says where.",
+            "The system's source code, or another part of its report, disagrees with the figure. \
+             The note gives the place.",
         ),
     ];
     const ALL: [Role; 5] =
         [Role::Predicted, Role::Fitted, Role::Charged, Role::Input, Role::Contradicted];
 
-    /// As a scenario writes it.
+    /// The role's keyword in a scenario file.
     pub fn word(self) -> &'static str {
         Role::WORDS[self as usize].0
     }
 }
 
-/// Where a report has its figure from.
+/// How the published report obtained its figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Provenance {
-    /// It was measured.
+    /// The report measured the figure.
     Measured,
-    /// It was foretold.
+    /// The report predicts the figure.
     Predicted,
-    /// It was calculated from others.
+    /// The report calculated the figure from other figures.
     Derived,
 }
 
 impl Provenance {
-    /// Words and their meaning; `predicted` is a role too.
+    /// Each provenance's keyword and description. `predicted` is also the keyword of a role.
     pub const WORDS: [(&'static str, &'static str); 3] = [
         ("measured", "The report measured its figure."),
-        ("predicted", "The report foretells its figure."),
-        ("derived", "The report calculated its figure from others."),
+        ("predicted", "The report predicts its figure."),
+        ("derived", "The report calculated its figure from other figures."),
     ];
     const ALL: [Provenance; 3] = [Provenance::Measured, Provenance::Predicted, Provenance::Derived];
 
-    /// As a scenario writes it.
+    /// The provenance's keyword in a scenario file.
     pub fn word(self) -> &'static str {
         Provenance::WORDS[self as usize].0
     }
 }
 
-/// What stands against the report's figure.
+/// The simulated quantity that is compared with the published figure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Simulated {
-    /// A measure of the scenario's runs, and what the report prints.
+    /// The name of a metric of the scenario's runs, and the published figure.
     Measure(String, Printed),
-    /// Measures whose medians shall be in the report's order; each of another scenario, or of this one.
+    /// Metrics whose medians must be in the same order as the published figures. Each is a
+    /// (scenario, metric) pair, where `None` means this scenario.
     Order(Vec<(Option<String>, String)>, Printed),
-    /// The value of a key in force.
+    /// The effective value of the scenario key with this name.
     Setting(String),
 }
 
-/// A row of a report.
+/// One claim: a row of a published report.
 #[derive(Clone, Debug)]
 pub struct Row {
     /// The report's name.
     pub report: String,
-    /// Its number, or its name if it has none.
+    /// The report's number, or its name if it has no number.
     pub document: String,
-    /// The row's name, the only one of its report.
+    /// The row's name, unique within its report.
     pub row: String,
-    /// One line.
+    /// A one-line statement of the claim.
     pub claim: String,
-    /// What the report prints.
+    /// The figure as the report prints it.
     pub value: String,
-    /// What stands against it.
+    /// The simulated quantity that is compared with `value`.
     pub simulated: Simulated,
-    /// On what ours rests.
+    /// The basis of the simulated figure.
     pub role: Role,
-    /// Where the report has its own from.
+    /// How the report obtained its figure.
     pub provenance: Provenance,
-    /// Whether ours grows with the machine: of a model to scale it is taken times its scale.
+    /// Whether the simulated figure grows with the size of the machine. If so, the figure of a
+    /// scaled-down model is multiplied by its scale.
     pub sized: bool,
-    /// Where the source says otherwise, or why we miss; may be empty.
+    /// Where the source code contradicts the report, or why the simulation misses the figure. May
+    /// be empty.
     pub note: String,
-    /// `file:line:column`.
+    /// The row's location in the scenario file, as `file:line:column`.
     pub place: String,
 }
 
 impl Row {
-    /// As `fitted_on` names it.
+    /// The row's full name, as used in `fitted_on`.
     pub fn name(&self) -> String {
         format!("{}: {}", self.report, self.row)
     }
 }
 
-/// What a scenario claims.
+/// The claims of a scenario.
 #[derive(Clone, Debug, Default)]
 pub struct Claims {
-    /// Each row is judged under seeds 0 up to this.
+    /// Each row is evaluated over seeds `0..seeds`.
     pub seeds: u64,
-    /// The rows.
+    /// The scenario's `[[claim]]` tables.
     pub rows: Vec<Row>,
-    /// The keys in which siblings may differ from this scenario.
+    /// The keys in which sibling scenarios may differ from this one.
     pub varies: Vec<String>,
-    /// The scenario of which this one is a sibling.
+    /// The scenario that this one is a sibling (a variant) of.
     pub sibling_of: Option<String>,
 }
 
 impl Claims {
-    /// Reads the keys `claim_seeds`, `varies`, `sibling_of` and the tables `[[claim]]`. Comes last, for rows
-    /// name keys that are in force.
+    /// Reads the keys `claim_seeds`, `varies` and `sibling_of`, and the `[[claim]]` tables. Must be
+    /// called last, because rows refer to the effective settings.
     pub fn read(r: &mut Reader<'_>, registry: &Registry) -> Claims {
         let in_force = r.effective.len();
         let known: Vec<String> = r.effective.iter().map(|e| e.key.clone()).collect();
         let seeds = r.one("", "claim_seeds").map_or(Ok(SEEDS), |text| {
             let seeds = text.parse().ok().filter(|n| (1..=SEEDS_MAX).contains(n));
-            seeds.ok_or(format!("`{text}` is not a number of seeds (allowed: 1 to {SEEDS_MAX})"))
+            seeds.ok_or(format!(
+                "`{text}` is not a valid number of seeds (allowed: 1 to {SEEDS_MAX})"
+            ))
         });
         let seeds = seeds.unwrap_or_else(|why| {
             r.problem("claim_seeds", why);
@@ -157,14 +173,17 @@ impl Claims {
         });
         let varies = r.many("", "varies");
         for key in varies.iter().filter(|key| !known.contains(key)) {
-            r.problem("varies", unknown("key in force", key, known.iter().map(String::as_str)));
+            r.problem(
+                "varies",
+                unknown("effective setting", key, known.iter().map(String::as_str)),
+            );
         }
         let sibling_of = r.one("", "sibling_of");
         let mut rows: Vec<Row> = Vec::new();
         for i in 0..r.doc.count("claim") {
             let Some(row) = read_row(r, registry, &format!("claim.{i}"), &known) else { continue };
             match rows.iter().any(|other| other.name() == row.name()) {
-                true => r.problem(&format!("claim.{i}.row"), "this row stands here twice"),
+                true => r.problem(&format!("claim.{i}.row"), "this row appears twice"),
                 false => rows.push(row),
             }
         }
@@ -198,7 +217,7 @@ fn read_row(r: &mut Reader<'_>, registry: &Registry, at: &str, known: &[String])
     let note = r.one(at, "note").unwrap_or_default();
     let sized = r.one(at, "sized");
     if sized.as_ref().is_some_and(|sized| !matches!(sized.as_str(), "true" | "false")) {
-        r.problem(&format!("{at}.sized"), "true or false is wanted here");
+        r.problem(&format!("{at}.sized"), "expected true or false");
     }
     let sized = sized.as_deref() == Some("true");
     let simulated = read_simulated(r, registry, at, &value, known);
@@ -208,10 +227,13 @@ fn read_row(r: &mut Reader<'_>, registry: &Registry, at: &str, known: &[String])
     let simulated = simulated?;
     let put_in = matches!(simulated, Simulated::Setting(_));
     if put_in != (role == Role::Input) {
-        r.problem(&format!("{at}.role"), "`input` rows, and no others, name a `setting`");
+        r.problem(
+            &format!("{at}.role"),
+            "a claim has a `setting` if and only if its role is `input`",
+        );
     }
     if role == Role::Contradicted && note.trim().is_empty() {
-        let why = "a contradicted row says in `note` what contradicts it";
+        let why = "a `contradicted` claim needs a `note` that cites the contradicting source";
         r.problem(&format!("{at}.role"), why);
     }
     let place = place.unwrap_or_default();
@@ -244,14 +266,15 @@ fn word<T: Copy>(
         let words: Vec<&str> = all.iter().map(|one| show(*one)).collect();
         let hint = match nearest(text, words.iter().copied()) {
             Some(near) => format!("did you mean `{near}`?"),
-            None => format!("one of {}", words.join(", ")),
+            None => format!("expected one of {}", words.join(", ")),
         };
         r.problem(&format!("{at}.{name}"), format!("no {name} `{text}`; {hint}"));
     }
     found
 }
 
-/// One of `measure`, `order` and `setting`, and for the first two the report's figures.
+/// Reads exactly one of `measure`, `order` and `setting`. For the first two, also parses the
+/// published figures.
 fn read_simulated(
     r: &mut Reader<'_>,
     registry: &Registry,
@@ -264,12 +287,12 @@ fn read_simulated(
     let order = r.many(at, "order");
     let given = [measure.is_some(), setting.is_some(), !order.is_empty()];
     if given.iter().filter(|given| **given).count() != 1 {
-        r.problem(at, "a claim has one of `measure`, `order` and `setting`");
+        r.problem(at, "a claim needs exactly one of `measure`, `order` and `setting`");
         return None;
     }
     if let Some(key) = setting {
         if !known.contains(&key) {
-            let why = unknown("key in force", &key, known.iter().map(String::as_str));
+            let why = unknown("effective setting", &key, known.iter().map(String::as_str));
             r.problem(&format!("{at}.setting"), why);
         }
         return Some(Simulated::Setting(key));
@@ -289,9 +312,9 @@ fn read_simulated(
             Some((scenario, name)) if measure.is_none() => (Some(scenario.to_string()), name),
             _ => (None, text.as_str()),
         };
-        // A program that lists no measures cannot say which there are.
+        // Metric names cannot be validated if the registry lists none.
         if !registry.measures.is_empty() && !measures().any(|known| known == name) {
-            r.problem(&key, unknown("measure", name, measures()));
+            r.problem(&key, unknown("metric", name, measures()));
         }
         of.push((scenario, name.to_string()));
     }
@@ -302,13 +325,16 @@ fn read_simulated(
         (Printed::Order(figures), None) => {
             let have = figures.len();
             let want = of.len();
-            r.problem(&format!("{at}.value"), format!("{have} figures for {want} measures"));
+            r.problem(
+                &format!("{at}.value"),
+                format!("`value` has {have} figures, but `order` has {want}"),
+            );
             None
         }
         (Printed::Order(_), Some(_)) | (_, None) => {
             r.problem(
                 &format!("{at}.value"),
-                "`A -> B` goes with `order = [..]`, and only with it",
+                "`order = [..]` needs a value of the form `A -> B`, and such a value needs `order`",
             );
             None
         }

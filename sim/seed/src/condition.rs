@@ -1,6 +1,8 @@
-//! A measure held against a value while the run goes on: `write_p99 > 100ms`. Faults wait for such a
-//! condition as they wait for an event. The measure is the one that the run would tell if it ended at that
-//! moment, so it counts from the beginning of the load. Left out: windows that slide; `and` and `or`.
+//! Conditions on metrics that are evaluated during a run, such as `write_p99 > 100ms`. A fault can
+//! wait for a condition as it can for an event. The metric has the value that the run would report
+//! if it ended at that moment, so it covers everything since the start of the load phase.
+//!
+//! Not supported: sliding windows, `and` and `or`.
 
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
@@ -8,7 +10,7 @@ use host::unit::{parse_duration, parse_size};
 
 use crate::check::{Measure, Unit};
 
-/// Signs, the longer ones first, and what each lets pass.
+/// The comparison operators, longest first, and the orderings that satisfy each.
 const SIGNS: [(&str, &[Ordering]); 5] = [
     (">=", &[Greater, Equal]),
     ("<=", &[Less, Equal]),
@@ -17,7 +19,7 @@ const SIGNS: [(&str, &[Ordering]); 5] = [
     ("<", &[Less]),
 ];
 
-/// `MEASURE SIGN VALUE`.
+/// A parsed `METRIC OPERATOR VALUE` expression.
 pub(crate) struct Condition<'a> {
     pub measure: &'a str,
     passes: &'static [Ordering],
@@ -25,7 +27,7 @@ pub(crate) struct Condition<'a> {
 }
 
 impl Condition<'_> {
-    /// The condition that a text is, if it has a sign.
+    /// Parses a condition. Returns `None` if the text contains no comparison operator.
     pub fn of(text: &str) -> Option<Condition<'_>> {
         SIGNS.into_iter().find_map(|(sign, passes)| {
             let (measure, value) = text.split_once(sign)?;
@@ -33,7 +35,8 @@ impl Condition<'_> {
         })
     }
 
-    /// Whether it holds; of what was not measured yet it does not. An error if units do not fit.
+    /// Evaluates the condition. It is false if the metric has no value yet. Fails if the units do
+    /// not match.
     pub fn holds(&self, measures: &[Measure]) -> Result<bool, String> {
         let Some(measure) = measures.iter().find(|m| m.name == self.measure) else {
             return Ok(false);
@@ -42,19 +45,19 @@ impl Condition<'_> {
             let value = self.value;
             let unit = measure.unit.word();
             return Err(format!(
-                "`{value}` is no value in {unit}; times and sizes carry their unit"
+                "`{value}` is not a valid value in {unit}; times and sizes need a unit suffix"
             ));
         };
         Ok(self.passes.contains(&measure.value.cmp(&value)))
     }
 
-    /// Refuses a value that no measure can have.
+    /// Rejects a value that is not valid for any metric.
     pub fn check(&self) -> Result<(), String> {
         is_quantity(self.value)
     }
 }
 
-/// Refuses a value that no measure can have.
+/// Rejects a value that is not valid for any metric.
 pub(crate) fn is_quantity(value: &str) -> Result<(), String> {
     let units = [Unit::Time, Unit::Bytes, Unit::Count, Unit::Ratio];
     match units.iter().any(|unit| quantity(value, *unit).is_some()) {
@@ -63,7 +66,7 @@ pub(crate) fn is_quantity(value: &str) -> Result<(), String> {
     }
 }
 
-/// A value as measures of that unit count it.
+/// Parses a value into the integer representation that metrics of `unit` use.
 pub(crate) fn quantity(value: &str, unit: Unit) -> Option<u64> {
     match unit {
         Unit::Time => parse_duration(value).ok().map(host::unit::nanos),
@@ -74,7 +77,7 @@ pub(crate) fn quantity(value: &str, unit: Unit) -> Option<u64> {
     }
 }
 
-/// `2.5` as 2500; more than three digits after the point are refused.
+/// Parses a decimal into thousandths, so `2.5` is 2500. Rejects more than three decimal places.
 fn thousandths(text: &str) -> Option<u64> {
     let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
@@ -90,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_sign_means_what_it_says() {
+    fn each_operator_compares_correctly() {
         let measures = [Measure { name: "write_p99", value: 100_000_000, unit: Unit::Time }];
         let holds = |text| Condition::of(text).unwrap().holds(&measures);
         for text in ["write_p99 >= 100ms", "write_p99>99ms", "write_p99 == 0.1s", "write_p99 < 1s"]
@@ -100,7 +103,7 @@ mod tests {
         for text in ["write_p99 > 100ms", "write_p99 <= 99ms", "read_p99 < 1s"] {
             assert_eq!(holds(text), Ok(false), "{text}");
         }
-        assert!(holds("write_p99 > 100").unwrap_err().contains("no value in ms"));
+        assert!(holds("write_p99 > 100").unwrap_err().contains("not a valid value in ms"));
         assert!(Condition::of("1s..2s").is_none());
     }
 }

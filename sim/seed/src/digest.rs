@@ -1,9 +1,9 @@
-//! The chained digest: one 128-bit number for all that happened in a run.
+//! The run's digest: a chained 128-bit hash of everything that happened in a run.
 //!
-//! Every entry is hashed together with the digest so far, so order counts and a difference never heals. A
-//! checkpoint every 1,024 entries lets two runs be bisected. Entries hold kernel facts and node events:
-//! no addresses, no task ids, no wall time. Of a window of entries also the text can be kept, so that the
-//! first entry in which two runs differ can be read.
+//! Each entry is hashed together with the digest so far, so order matters and two runs that diverge
+//! never match again. A checkpoint every 1,024 entries allows two runs to be bisected. Entries hold
+//! simulator events and node events, but no addresses, task ids or wall time. The text of a window
+//! of entries can be recorded too, to show the first entry in which two runs differ.
 
 use std::ops::Range;
 
@@ -25,28 +25,29 @@ pub struct Digest {
     seen: Vec<Entry>,
 }
 
-/// An entry as text.
+/// A digest entry in readable form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Counted from 0.
+    /// The entry's index, counted from 0.
     pub number: u64,
     /// Virtual time in nanoseconds.
     pub at: Time,
     /// The host's name.
     pub host: String,
-    /// What happened.
+    /// A description of the event.
     pub text: String,
-    /// The digest with this entry in it.
+    /// The digest after this entry was added.
     pub state: u128,
 }
 
 impl Digest {
-    /// Keeps the text of these entries.
+    /// Selects the range of entries whose text is recorded.
     pub fn keep(&mut self, window: Range<u64>) {
         self.window = window;
     }
 
-    /// Adds one entry; `fill` appends its bytes to the buffer. Whether its text is to be kept.
+    /// Adds one entry, whose bytes `fill` appends to the buffer. Returns whether the entry's text
+    /// should be recorded.
     pub fn add(&mut self, fill: impl FnOnce(&mut Vec<u8>)) -> bool {
         self.buffer.clear();
         self.buffer.extend_from_slice(&self.state.to_le_bytes());
@@ -59,19 +60,19 @@ impl Digest {
         self.window.contains(&(self.entries - 1))
     }
 
-    /// Keeps the text of the entry that was added last.
+    /// Records the text of the most recently added entry.
     pub fn tell(&mut self, at: Time, host: &str, text: String) {
         let number = self.entries - 1;
         let host = host.to_string();
         self.seen.push(Entry { number, at, host, text, state: self.state });
     }
 
-    /// The entries whose text was kept.
+    /// Removes and returns the entries whose text was recorded.
     pub fn take_entries(&mut self) -> Vec<Entry> {
         std::mem::take(&mut self.seen)
     }
 
-    /// How many entries it holds.
+    /// The number of entries added so far.
     pub fn entries(&self) -> u64 {
         self.entries
     }
@@ -87,7 +88,8 @@ impl Digest {
     }
 }
 
-/// The first entry range in which two runs differ, as (from, to) entry numbers.
+/// Compares the checkpoints of two runs and returns the first range of entries, (from, to), in
+/// which they differ.
 pub fn first_difference(a: &[u128], b: &[u128]) -> (u64, u64) {
     let same = a.iter().zip(b).take_while(|(x, y)| x == y).count() as u64;
     (same * STRIDE, (same + 1) * STRIDE)
@@ -106,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn order_counts_and_a_difference_never_heals() {
+    fn digest_depends_on_order_and_on_every_entry() {
         assert_ne!(of(&[1, 2]).hex(), of(&[2, 1]).hex());
         assert_ne!(of(&[1, 3, 3]).hex(), of(&[2, 3, 3]).hex());
         assert_eq!(of(&[1, 2]).hex(), of(&[1, 2]).hex());

@@ -1,27 +1,29 @@
-//! Named, keyed draws: the only source of chance besides the executor's schedule.
+//! Named, keyed random streams: the only source of randomness besides the executor's schedule.
 //!
-//! `stream(seed, name, a, b)` is ChaCha12 under a key made of these four, so a stream is a pure function of
-//! its name and key. One more message, fault or client shifts nothing in any other stream: studies compare
-//! cells on common random numbers, and a shrunk plan means what it meant. Weather of links and disks is
-//! keyed by (virtual millisecond, ordinal within it), load by (client, op), a node's own streams by
-//! (stream, host, boot, key).
+//! `stream(seed, name, a, b)` is ChaCha12 with a key made of these four values, so a stream is a
+//! pure function of its name and key. An extra message, fault or client does not shift any other
+//! stream. Studies can therefore compare cells with common random numbers, and a shrunk plan keeps
+//! its meaning.
+//!
+//! Link and disk jitter is keyed by (virtual millisecond, ordinal within it), workloads by (client,
+//! op), and a node's own streams by (stream, host, boot, key).
 
 use host::Rng;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// The draws of one run.
+/// The source of all random streams of one run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Draws {
     seed: u64,
 }
 
 impl Draws {
-    /// The draws under this seed.
+    /// Creates the random streams of `seed`.
     pub fn new(seed: u64) -> Draws {
         Draws { seed }
     }
 
-    /// Other draws, that share nothing with these: those of a branch.
+    /// Returns the streams of branch `number`, which are independent of these.
     pub fn branch(&self, number: u64) -> Draws {
         Draws { seed: mix(self.schedule_seed(0) ^ 0x6272_616e_6368, number) }
     }
@@ -37,13 +39,13 @@ impl Draws {
         key
     }
 
-    /// A stream.
+    /// Returns the generator of the stream with this name and the key (`a`, `b`).
     pub fn stream(&self, stream: &str, a: u64, b: u64) -> Rng {
         Rng::from_key(self.key(stream, a, b))
     }
 
-    /// The executor's seed: only the schedule draws from it, so this changes how tasks interleave, and
-    /// nothing else.
+    /// Returns the executor's seed. Only the schedule uses it, so `interleaving` changes how tasks
+    /// interleave and nothing else.
     pub fn schedule_seed(&self, interleaving: u64) -> u64 {
         let mut bytes = [0; 24];
         bytes[..8].copy_from_slice(b"schedule");
@@ -53,19 +55,20 @@ impl Draws {
     }
 }
 
-/// Folds a second number into a stream's key.
+/// Hashes two numbers into one, for use as a stream's key.
 pub fn mix(a: u64, b: u64) -> u64 {
     xxh3_64_with_seed(&a.to_le_bytes(), b)
 }
 
-/// A stream that is keyed anew in every virtual millisecond, and drawn from by ordinal within it.
+/// A random stream that is rekeyed every virtual millisecond. A sample depends only on its
+/// millisecond and its ordinal within it.
 #[derive(Debug, Default)]
 pub struct Weather {
     now: Option<(u64, Rng)>,
 }
 
 impl Weather {
-    /// The next draw of this millisecond.
+    /// Returns the next sample of the millisecond that contains `now_ns`.
     pub fn draw(&mut self, draws: &Draws, stream: &str, key: u64, now_ns: u64) -> u64 {
         let ms = now_ns / 1_000_000;
         match &mut self.now {
@@ -85,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_are_pure_and_apart() {
+    fn streams_are_deterministic_and_independent() {
         let draws = Draws::new(7);
         assert_eq!(draws.stream("link", 1, 2).bits(), draws.stream("link", 1, 2).bits());
         assert_ne!(draws.stream("link", 1, 2).bits(), draws.stream("link", 1, 3).bits());
@@ -97,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_draw_in_one_millisecond_does_not_shift_the_next() {
+    fn samples_in_one_millisecond_do_not_shift_the_next() {
         let draws = Draws::new(7);
         let mut few = Weather::default();
         let mut many = Weather::default();

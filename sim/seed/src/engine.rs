@@ -1,10 +1,11 @@
-//! The engine: it has turns as tasks do. It handles what is due, moves the run through its phases, lets the
-//! plan act, and sleeps until the next event.
+//! The engine, which the executor polls like a task. It handles due events, moves the run through
+//! its phases, fires the plan's faults, and sleeps until the next event.
 //!
-//! Phases: boot, prepare (only with loads that come before), load (with the plan's faults), heal, recovery
-//! (load without faults), settle, blackout (only where a claim reads back), judge. While faults are on
-//! nothing bad may happen; once everything is healed, something good must happen within `settle`, and if it
-//! does not, the verdict says what is awaited and by whom.
+//! The phases are boot, prepare (only for workloads with `before`), load (with the plan's faults),
+//! heal, recovery (load without faults), settle, final fault (only if a check reads data back) and
+//! verdict. Invariants must hold while faults are active. Once all faults are healed, liveness
+//! properties must hold within `settle`. If one does not, the verdict names what is missing and on
+//! which hosts.
 
 mod acts;
 mod phases;
@@ -34,43 +35,44 @@ use crate::workload::Load;
 use crate::world::{Due, EngineEvent, Sight};
 use stall::Stall;
 
-/// How often the claims that must come about are asked whether they have.
+/// How often `eventually` checks are polled.
 const ASK_EVERY_NS: Time = 50_000_000;
-/// How often measures are held against conditions, or after every hundredth of the load so far if that is
-/// more: a look costs as much as has been measured.
+/// The minimum interval between evaluations of metric conditions. The interval grows to 1% of the
+/// elapsed load phase, because an evaluation's cost is proportional to the data collected.
 const LOOK_EVERY_NS: Time = 50_000_000;
-/// How long loads that come before may take.
+/// The time limit for workloads with `before`.
 const PREPARE_NS: Time = 3_600_000_000_000;
-/// How long all hosts stay dark in the blackout.
+/// How long all nodes stay down after the final fault.
 const DARK_NS: Time = 500_000_000;
-/// Who was woken goes on within this; the engine itself may be asked again before.
+/// How long the run must be idle to count as stalled. A woken task runs within this time, but the
+/// engine may be polled again first.
 const STIRS_WITHIN_NS: Time = 1_000_000;
-/// Engine events between two looks at the bytes that the run holds.
+/// The number of engine events between two checks of the run's memory use.
 const MEMORY_STRIDE: u64 = 256;
 
-/// A line of the plan as the engine works with it.
+/// A planned fault: either sampled from the scenario, or replayed exactly from an artifact.
 pub(crate) enum PlanLine {
     Drawn(Drawn),
     Exact(Fired),
 }
 
-/// Makes the node with other values for some of its settings.
+/// Builds the node again with some of its settings overridden.
 pub(crate) type Remake = Box<dyn Fn(&Params) -> Result<Boot, String> + Send>;
 
-/// What the engine is told before it starts.
+/// The engine's configuration for one run.
 pub(crate) struct Setup {
     pub boot: Boot,
     pub remake: Remake,
     pub loads: Vec<(Arc<dyn Load>, u64)>,
-    /// The clients that come before the others, by number.
+    /// The numbers of the clients whose workload has `before` and runs in the prepare phase.
     pub before: BTreeSet<usize>,
     pub lines: Vec<(PlanLine, Arc<dyn Fault>)>,
     pub boot_ns: Time,
     pub duration_ns: Time,
-    /// For so long clients go on after the heal.
+    /// How long clients keep running after the heal.
     pub recovery_ns: Time,
     pub settle_ns: Time,
-    /// The claim for which clients read back after a blackout; without one there is none.
+    /// The name of the check that needs a read-back after the final fault. `None` skips both.
     pub reads_back: Option<String>,
     pub final_fault: FinalFault,
     pub mask: Arc<Mask>,
@@ -78,29 +80,31 @@ pub(crate) struct Setup {
     pub polls_max: u64,
     pub bytes_max: u64,
     pub until: Option<Time>,
-    /// Where the run leaves its seed's draws; lines from `fork_from` on are armed then and not before.
+    /// The branch point, if any. Plan entries from index `fork_from` on are armed only at that
+    /// point.
     pub fork: Option<Branch>,
     pub fork_from: usize,
-    /// When somebody wants to see how things stand.
+    /// When to take a snapshot of the world's state and end the run. `Time::MAX` means at the run's
+    /// natural end.
     pub look_at: Option<Time>,
     pub audience: Audience,
 }
 
-/// What only the engine knows at the end.
+/// The engine's part of a run's result.
 #[derive(Default)]
 pub(crate) struct Report {
     pub fired: Vec<(usize, Fired)>,
-    /// Lines all of whose hosts were down when they acted.
+    /// The plan entries whose target hosts were all down when they fired.
     pub down: BTreeSet<usize>,
     pub class: Option<Class>,
     pub sight: Option<Sight>,
-    /// What turned out to be wrong with the scenario; there is no verdict then.
+    /// An error in the scenario that was found during the run. If set, the run has no verdict.
     pub misfit: Option<String>,
     /// The first time that clients waited and nothing was scheduled.
     pub stall: Option<Stall>,
     /// Whether the run went through all of its phases.
     pub completed: bool,
-    /// Why loads of a completed run tested nothing.
+    /// The reasons why workloads of a completed run tested nothing.
     pub untested: Vec<String>,
 }
 
@@ -113,7 +117,7 @@ enum Stage {
     Load {
         until: Time,
     },
-    /// Healed, and still under load.
+    /// All faults are healed, but clients are still running.
     Recovery {
         until: Time,
     },
@@ -138,9 +142,10 @@ pub(crate) struct Engine {
     setup: Setup,
     stage: Stage,
     phase: &'static str,
-    /// When the load began, and which lines of the plan were armed then.
+    /// When the load phase began.
     load_from: Time,
-    /// So many lines the plan has; strikes of those that strike each time come after them.
+    /// The number of entries in the original plan. Entries for each firing of a repeating fault are
+    /// appended after them.
     planned: usize,
     armed: std::ops::Range<usize>,
     active: Vec<(usize, Vec<usize>)>,
@@ -148,7 +153,8 @@ pub(crate) struct Engine {
     report: Report,
     handled: u64,
     idle_since: Option<(Time, u64)>,
-    /// From when on conditions are looked at again. Nobody wakes for it: a replay has none.
+    /// The earliest time of the next evaluation of metric conditions. No timer is set for it,
+    /// because a replay has no conditions.
     next_look: Time,
 }
 
@@ -215,7 +221,7 @@ impl Engine {
         }
     }
 
-    /// Notes how things stand.
+    /// Takes a snapshot of the world's state for the report.
     fn look(&mut self) {
         let world = self.shared.world();
         let history = self.shared.history();
@@ -224,7 +230,7 @@ impl Engine {
         self.report.sight = Some(sight);
     }
 
-    /// Records what the kernel did, and buries what died.
+    /// Emits the simulator's pending events and drops the futures of discarded tasks.
     fn flush(&mut self) {
         let (facts, dead) = {
             let mut world = self.shared.world();
@@ -240,7 +246,7 @@ impl Engine {
             self.shared.emit(&mut self.shared.world(), host, &fact);
         }
         for future in dead {
-            // A node's Drop may panic; its boot is over anyway.
+            // A node's `Drop` may panic. Its boot has ended anyway.
             let _ = contained(|| drop(future));
         }
     }
@@ -272,12 +278,13 @@ impl Engine {
         self.spawn_root(host, Box::pin(root));
     }
 
-    /// Ends the run over something that is wrong with its scenario.
+    /// Ends the run because of an error in its scenario.
     fn give_up(&mut self, why: String) {
         (self.report.misfit, self.stage) = (Some(why), Stage::Over);
     }
 
-    /// Lets the lines act whose condition holds.
+    /// Fires the planned faults whose metric condition holds, and sets the time of the next
+    /// evaluation.
     fn look_at_measures(&mut self, now: Time) {
         let waits = self.shared.history().look_at_measures(&mut self.shared.world());
         let every = LOOK_EVERY_NS.max((now - self.load_from) / 100);
@@ -293,7 +300,8 @@ impl Engine {
         spawn(self.shared, &mut world, host, thread, "main", root)
     }
 
-    /// Looks for runs that will never end by themselves.
+    /// Detects livelocks, stray panics, exceeded limits and stalls, none of which would end the run
+    /// by themselves.
     fn look_for_trouble(&mut self) {
         let shared = self.shared;
         let mut world = shared.world();
@@ -306,10 +314,15 @@ impl Engine {
         } else if let Some(text) = world.env.status.take_panic() {
             trouble = Some((Class::Panic, text));
         } else if polls > polls_max {
-            trouble = Some((Class::Time, format!("more than {polls_max} polls")));
+            trouble = Some((
+                Class::Time,
+                format!("more than {polls_max} polls; the limit is `limits.polls`"),
+            ));
         } else if self.handled.is_multiple_of(MEMORY_STRIDE) && world.bytes_held() > bytes_max {
-            let text =
-                format!("the run holds {} bytes; it may hold {bytes_max}", world.bytes_held());
+            let text = format!(
+                "the run holds {} bytes; `limits.memory` allows {bytes_max}",
+                world.bytes_held()
+            );
             trouble = Some((Class::Memory, text));
         } else if world.env.scheduler.is_idle()
             && self.active.is_empty()
@@ -331,7 +344,7 @@ impl Engine {
         }
         drop(world);
         if let Some((class, text)) = trouble {
-            // Something that was late before stays what decides.
+            // An earlier liveness failure still determines the class.
             self.report.class.get_or_insert(class);
             let violation =
                 Violation { check: "kernel".into(), at_ns: now, hosts: Vec::new(), text };
@@ -340,7 +353,7 @@ impl Engine {
         }
     }
 
-    /// Handles all that is due. The report, if that ends the run.
+    /// Handles all due events. Returns the report if the run has ended.
     pub fn turn(&mut self) -> Option<Box<Report>> {
         loop {
             let due = self.shared.world().env.scheduler.pop_due();

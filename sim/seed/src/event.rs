@@ -1,23 +1,23 @@
-//! What the kernel itself records: the life of hosts and links, the phases, and what clients asked for and
-//! were told. Checks see these beside the nodes' own events.
-//! Triggers may wait for any of their words.
+//! The events that the simulator itself records: host and link state changes, phases, and client
+//! requests and responses. Checks see these alongside the nodes' own events. A trigger can wait for
+//! any of them by name.
 
 use host::{Event, Facts, Role, Weight};
 
 use crate::Time;
 
-/// When the run passed from phase to phase; `None` until it does.
+/// The times of a run's phase changes. Each is `None` until it has happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Instants {
-    /// The load began.
+    /// When the load phase began.
     pub load_began: Option<Time>,
-    /// Every fault was over.
+    /// When all faults were healed.
     pub healed: Option<Time>,
-    /// The load ended: with the heal, unless the scenario has a `recovery`.
+    /// When the workloads stopped. Equal to `healed` unless the scenario has a `recovery`.
     pub load_ended: Option<Time>,
 }
 
-/// A fact about the machinery.
+/// An event that the simulator emits about a host, a link, a fault or a phase.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum KernelEvent {
@@ -25,48 +25,49 @@ pub enum KernelEvent {
     Phase { name: &'static str },
     /// The host's node was started.
     Booted { boot: u32 },
-    /// The process died; the page cache lives.
+    /// The process died. The page cache survives.
     Crashed { tasks: u64 },
-    /// The host lost power: `lost` of `unsynced` bytes are gone, and so many files are not called what they
-    /// were called, or are not there.
+    /// The host lost power. `lost` of `unsynced` bytes are gone, and `names` directory changes
+    /// (creates, renames and unlinks) were undone.
     PowerLost { unsynced: u64, lost: u64, names: u64 },
-    /// A graceful stop was asked for.
+    /// A graceful stop was requested.
     StopAsked,
     /// The node's main function returned.
     Exited { error: Option<String> },
     /// A task of the node panicked.
     Panicked { text: String },
-    /// The process no longer runs, and will go on later.
+    /// The process was paused and will resume later.
     Paused,
-    /// It runs again.
+    /// The process resumed after a pause of `ns`.
     Resumed { ns: Time },
-    /// A collection is over for which every thread of the process stood still: `garbage` bytes are free and
-    /// `live` are left. One that is not full took the young generation only.
+    /// A stop-the-world garbage collection finished. It freed `garbage` bytes and left `live`
+    /// bytes. Unless `full`, it collected only the young generation.
     Collected { full: bool, live: u64, garbage: u64, ns: Time },
-    /// The process was ended because it would have held so many bytes.
+    /// The process was killed because its memory use would have reached `held` bytes.
     OutOfMemory { held: u64 },
-    /// Frames from this host to `to` no longer arrive.
+    /// Messages from this host to `to` no longer arrive.
     LinkCut { to: usize, to_name: String },
-    /// They arrive again.
+    /// Messages from this host to `to` arrive again.
     LinkHealed { to: usize, to_name: String },
-    /// Nothing that is sent to `to` on the connections there are arrives any more.
+    /// Existing connections no longer deliver anything from this host to `to`.
     LinkForgot { to: usize, to_name: String },
-    /// It arrives again.
+    /// Existing connections to `to` deliver messages again.
     LinkRemembers { to: usize, to_name: String },
-    /// The host's device makes no progress.
+    /// The host's disk stopped making progress.
     DiskStalled,
-    /// It works again.
+    /// The host's disk resumed after a stall of `ns`.
     DiskGoesOn { ns: Time },
-    /// Harm to the host's disk came out, in so many ranges of files; `damaged` ones checksums notice.
+    /// Latent disk damage became visible in `ranges` file ranges. If `damaged`, checksums can
+    /// detect it.
     DiskHarmed { ranges: u64, damaged: bool },
-    /// A fault of the plan acted.
+    /// A planned fault fired.
     Fault { kind: String, text: String },
-    /// A fault of this kind no longer acts on this host; said where nothing else shows it.
+    /// A fault of this kind ended on this host. Emitted only if no other event shows its end.
     FaultOver { kind: &'static str },
 }
 
 impl KernelEvent {
-    /// The words that a trigger can wait for.
+    /// The event names that a trigger can wait for.
     pub const WORDS: &'static [&'static str] = &[
         "booted",
         "crashed",
@@ -128,24 +129,29 @@ impl Event for KernelEvent {
         match self {
             KernelEvent::Phase { name } => name.to_string(),
             KernelEvent::Booted { boot } => format!("boot {boot}"),
-            KernelEvent::Crashed { tasks } => format!("process died, {tasks} tasks with it"),
+            KernelEvent::Crashed { tasks } => {
+                format!("process died, {} killed", host::human::counted(*tasks, "tasks"))
+            }
             KernelEvent::PowerLost { unsynced: 0, names: 0, .. } => {
-                "power lost, nothing was unsynced".into()
+                "power lost, no unsynced data".into()
             }
             KernelEvent::PowerLost { unsynced, lost, names } => {
-                let bytes = format!("{lost} of {unsynced} unsynced bytes");
-                let some = if *names == 1 { "change" } else { "changes" };
-                let changes = format!("{names} {some} of names that no folder's sync had kept");
-                let with_it = match (unsynced, names) {
+                let total = host::human::counted(*unsynced, "unsynced bytes");
+                let bytes = format!("{} of {total}", host::human::grouped(*lost));
+                let changes = host::human::counted(*names, "directory changes");
+                let changes = format!("{changes} (directory not fsynced)");
+                let dropped = match (unsynced, names) {
                     (0, _) => changes,
                     (_, 0) => bytes,
                     _ => format!("{bytes} and {changes}"),
                 };
-                format!("power lost, and with it {with_it}")
+                format!("power lost, dropped {dropped}")
             }
             KernelEvent::StopAsked => "asked to stop".into(),
-            KernelEvent::Exited { error: None } => "node returned".into(),
-            KernelEvent::Exited { error: Some(error) } => format!("node gave up: {error}"),
+            KernelEvent::Exited { error: None } => "node exited".into(),
+            KernelEvent::Exited { error: Some(error) } => {
+                format!("node exited with an error: {error}")
+            }
             KernelEvent::Panicked { text } => format!("panic: {text}"),
             KernelEvent::Paused => "process paused".into(),
             KernelEvent::Resumed { ns } => {
@@ -154,27 +160,32 @@ impl Event for KernelEvent {
             KernelEvent::Collected { full, live, garbage, ns } => {
                 let which = if *full { "" } else { "young " };
                 let ms = host::unit::millis(*ns);
-                format!("{which}collection took {ms} ms, {garbage} bytes freed, {live} left")
+                let garbage = host::human::bytes(*garbage);
+                let live = host::human::bytes(*live);
+                format!("{which}garbage collection took {ms} ms, {garbage} freed, {live} live")
             }
-            KernelEvent::OutOfMemory { held } => format!("process ended, it held {held} bytes"),
+            KernelEvent::OutOfMemory { held } => {
+                format!("process killed, out of memory at {}", host::human::bytes(*held))
+            }
             KernelEvent::LinkCut { to_name, .. } => format!("no longer reaches {to_name}"),
             KernelEvent::LinkHealed { to_name, .. } => format!("reaches {to_name} again"),
             KernelEvent::LinkForgot { to_name, .. } => {
-                format!("no longer reaches {to_name} on the connections there are")
+                format!("no longer reaches {to_name} on existing connections")
             }
             KernelEvent::LinkRemembers { to_name, .. } => {
-                format!("reaches {to_name} on old connections again")
+                format!("reaches {to_name} on existing connections again")
             }
             KernelEvent::DiskStalled => "disk stalls".into(),
             KernelEvent::DiskGoesOn { ns } => {
-                format!("disk goes on after {} ms", host::unit::millis(*ns))
+                format!("disk resumes after {} ms", host::unit::millis(*ns))
             }
             KernelEvent::DiskHarmed { ranges, damaged } => {
-                let how = if *damaged { "damage" } else { "loss" };
-                format!("{how} of durable bytes comes out, in {ranges} places")
+                let how = if *damaged { "corruption" } else { "loss" };
+                let ranges = host::human::counted(*ranges, "file ranges");
+                format!("{how} of durable data becomes visible, in {ranges}")
             }
             KernelEvent::Fault { kind, text } => format!("{kind} {text}"),
-            KernelEvent::FaultOver { kind } => format!("{kind} is over"),
+            KernelEvent::FaultOver { kind } => format!("{kind} ended"),
         }
     }
 
@@ -231,37 +242,40 @@ impl Event for KernelEvent {
     }
 }
 
-/// How an operation of a client ended.
+/// The outcome of a client operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpEnd {
-    /// It was acknowledged.
+    /// The operation was acknowledged.
     Ok,
-    /// It surely did not happen.
+    /// The operation definitely did not take effect.
     Fail,
-    /// It may have happened, or may still.
+    /// The operation may have taken effect, or may still do so.
     Unknown,
 }
 
-/// What a client asked for, and what it was told. Clients record these, never the nodes.
+/// A client's request or its result. Only clients emit these events, never nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum ClientEvent {
-    /// A request left. `value` identifies what is written, e.g. by (client, op).
+    /// A request was sent. `value` identifies the data written, e.g. by (client, op).
     Invoked { client: u64, op: u64, kind: &'static str, key: String, value: u64 },
-    /// An operation under way wants its key to have this version, 0 for missing, or will do nothing.
+    /// A pending operation is conditional: it takes effect only if its key has `version` (0 = the
+    /// key is missing).
     Expects { client: u64, op: u64, version: u64 },
-    /// Its outcome. `version` is the server's order of writes to this key, 0 if unknown.
+    /// An operation completed. `version` is the server's sequence number for writes to this key, or
+    /// 0 if unknown.
     Returned { client: u64, op: u64, end: OpEnd, version: u64, value: u64 },
-    /// What an operation under way found at a key: (version, value). A range tells it of each key it covers.
+    /// A pending operation read (version, value) at a key. A range read emits one event for each
+    /// key that it covers.
     Read { client: u64, op: u64, key: String, found: Option<(u64, u64)> },
-    /// After the blackout: what a key reads as. `None` if it is missing.
+    /// A key was read back after the final fault. `found` is `None` if the key is missing.
     ReadBack { client: u64, key: String, found: Option<(u64, u64)> },
-    /// After the blackout: a key could not be read at all.
+    /// A key could not be read at all after the final fault.
     ReadBackFailed { client: u64, key: String },
 }
 
 impl ClientEvent {
-    /// The words that a trigger can wait for.
+    /// The event names that a trigger can wait for.
     pub const WORDS: &'static [&'static str] =
         &["op_invoked", "op_expects", "op_ok", "op_fail", "op_unknown", "op_read"];
 }

@@ -1,6 +1,6 @@
-//! What a verdict rests on: how much was checked, what could not be checked, and the operations behind a
-//! violation. Checks and loads each report their own part after the run, and [`crate::run::examine`] merges
-//! the parts.
+//! The evidence for a verdict: how much was checked, what could not be checked, and the operations
+//! behind a violation. Each check and workload reports its part after the run, and
+//! [`crate::run::examine`] merges the parts.
 //!
 //! Evidence is derived from events that are already in the digest, so it is not part of the digest.
 
@@ -14,9 +14,10 @@ use crate::Time;
 pub struct Evidence {
     /// How much was checked, in the order in which it is printed.
     pub counts: Vec<Count>,
-    /// Why a pass would mean nothing. Any entry makes the run `vacuous`.
+    /// Reasons why a pass would prove nothing. Any entry makes the run `vacuous`.
     pub gaps: Vec<String>,
-    /// Checks that saw no event of their subject, for example a Raft invariant on a program.
+    /// Checks that saw none of the events that they test, for example a Raft invariant on an
+    /// external program.
     pub not_exercised: Vec<String>,
     /// A mistake in the test, as opposed to a bug in the system under test.
     pub mistake: Option<Mistake>,
@@ -70,9 +71,9 @@ impl Evidence {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Count {
-    /// How many.
+    /// The number of items.
     pub count: u64,
-    /// Of what: "writes acknowledged".
+    /// A plural noun phrase for the items, such as "writes acknowledged".
     pub what: &'static str,
 }
 
@@ -106,14 +107,15 @@ pub enum MistakeKind {
 pub struct Operation {
     /// The client's host.
     pub host: String,
-    /// When it was invoked. For an operation reported only on completion: when its command started.
+    /// When the operation was invoked. If it was reported only on completion, when its command
+    /// started.
     pub invoked_ns: Time,
-    /// When it completed, if it did.
+    /// When the operation completed, if it did.
     pub completed_ns: Option<Time>,
-    /// What the client asked and what it was told, with the client's own keys and values.
+    /// The request and its response, with the client's own keys and values.
     pub text: String,
-    /// Whether its result is the one that cannot be explained.
+    /// Whether this is the operation whose result cannot be explained.
     pub blamed: bool,
-    /// Whether it ran after the final fault.
+    /// Whether the operation ran after the final fault.
     pub is_final: bool,
 }

@@ -1,16 +1,16 @@
-//! The executor: gives turns to the engine and to host tasks, and advances virtual time. It follows madsim's
-//! rules: the next runner is sampled among those that are ready, a turn takes 50 to 100 ns, and when none is
-//! ready the clock jumps to 50 ns after the next timer.
+//! The executor: polls the engine and the host tasks (together, the runners), and advances virtual
+//! time. It follows madsim's rules: the next runner is sampled among those that are ready, a poll
+//! takes 50 to 100 ns, and when none is ready the clock jumps to 50 ns after the next timer.
 //!
-//! madsim attributes a spawned task to the madsim node that is running, and switching nodes costs a pass
-//! through its executor. So a run has two modes:
+//! madsim attributes a spawned task to the madsim node that is running, and switching nodes costs a
+//! pass through its executor. So a run has two modes:
 //!
-//! - It starts in `direct` mode, where a single madsim task takes every turn.
-//! - The first `madsim::task::spawn` moves it to `per_host` mode, where each host is a madsim node, which is
-//!   paused and killed with the host.
+//! - It starts in `direct` mode, where a single madsim task polls every runner.
+//! - The first `madsim::task::spawn` moves it to `per_host` mode, where each host is a madsim node,
+//!   which is paused and killed with the host.
 //!
-//! `crate::madsim_clock` keeps madsim's clock equal to the world's, and `crate::unsupported` explains why
-//! madsim's network and files are disabled.
+//! `crate::madsim_clock` keeps madsim's clock equal to the world's, and `crate::unsupported`
+//! explains why madsim's network and files are disabled.
 
 mod direct;
 mod nodes;
@@ -28,7 +28,8 @@ use crate::shared::Shared;
 use crate::world::World;
 use nodes::{create_node, disable_net_and_fs, kill_tasks};
 
-/// Runs until the engine has its report, and ends every madsim task. `seed` decides the schedule.
+/// Runs until the engine returns its report, then kills every madsim task. `seed` determines the
+/// schedule.
 pub(crate) fn run(
     runtime: &Runtime,
     shared: Shared,
@@ -53,7 +54,7 @@ pub(crate) fn run(
     for node in nodes {
         kill_tasks(runtime.handle(), node);
     }
-    // madsim drops a killed task at its next turn.
+    // madsim drops a killed task the next time that it would poll it.
     let _ = contained(|| runtime.block_on(async {}));
     // A pending timer whose waker holds the clock would keep all timers from being freed.
     fire_all_timers(runtime);

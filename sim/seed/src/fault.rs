@@ -1,6 +1,6 @@
-//! Causes: a fault acts on hosts and models and knows neither the protocol that runs on them nor the checks.
-//! When it acts, on whom and for how long is the plan's business; the fault only knows how to begin and how
-//! to end, and every effect it has is counted.
+//! The [`Fault`] trait. A fault acts on hosts and hardware models, and is independent of the
+//! protocol under test and of the checks. The plan decides when it fires, on which hosts and for
+//! how long. The fault only implements its start and its end. Every effect that it has is counted.
 
 mod changes;
 mod clients;
@@ -14,15 +14,16 @@ pub use changes::Changes;
 pub use control::Control;
 pub use disks::{Damage, Shows, Trouble};
 
-/// What goes wrong.
+/// A kind of fault that a plan can inject.
 pub trait Fault: Send + Sync {
-    /// Hits the hosts. Returns a few words for the story.
+    /// Injects the fault on `hosts`. Returns a short description for the timeline.
     fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String;
-    /// Acts again while it lasts, when `Control::again` said so and with the number that it gave.
+    /// Runs a follow-up action that was scheduled with `Control::again`, with the number given
+    /// there. Called only while the fault is active.
     fn again(&self, _control: &mut Control<'_>, _hosts: &[usize], _number: u64) {}
-    /// Undoes it, after its time or at the heal.
+    /// Undoes the fault, when its duration has elapsed or at the heal.
     fn end(&self, control: &mut Control<'_>, hosts: &[usize]);
-    /// Whom it hits where a scenario does not say, if that is not `one`.
+    /// The default host selector, used if the scenario gives none. `None` means `one`.
     fn usually_on(&self) -> Option<&'static str> {
         None
     }

@@ -1,6 +1,6 @@
-//! History as a stream: every fact is seen once by every check, by the triggers of the plan, and by the
-//! trace if there is one, and then it is gone. Nothing is stored but what a check chooses to keep, so a run
-//! of a million events needs the memory of a run of ten.
+//! The history of a run, processed as a stream. Each event is passed once to every check, to the
+//! plan's triggers and to the trace, if there is one, and is then dropped. Only what a check
+//! chooses to keep is stored, so a run of a million events needs no more memory than a run of ten.
 
 use std::any::{Any, TypeId};
 use std::collections::BTreeSet;
@@ -19,47 +19,51 @@ use crate::verdict::{Excuse, Line, Violation};
 pub use crate::world::Trigger;
 use crate::world::{EngineEvent, LastEvents, World};
 
-/// Trace lines kept at most: the last ones, and those before them that belong to a story.
+/// The maximum number of trace lines. Beyond it, older lines are dropped, starting with those that
+/// are not part of the timeline.
 const LINES_MAX: usize = 200_000;
-/// A word that is found behind so many others, in the search for who hears of it, moves halfway up.
+/// A subscriber list found at this index or later is moved halfway to the front, so that frequent
+/// events are found quickly.
 const FREQUENT: usize = 4;
-/// Bytes of a trace line besides its text.
+/// The memory overhead of a trace line in bytes, excluding its text.
 const LINE_BYTES: u64 = 128;
 
-/// How much of a run is written down.
+/// How much of a run is recorded in its trace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Trace {
-    /// Nothing: sweeps.
+    /// Nothing. Used for sweeps.
     #[default]
     Off,
-    /// Which operations were asked for, and nothing else: shrinking.
+    /// Only which operations clients invoked. Used for shrinking.
     Ops,
-    /// What a story is made of.
+    /// The events needed for a timeline.
     Short,
-    /// Everything.
+    /// Every event.
     Full,
 }
 
-/// A check at work.
+/// A check together with its state in one run.
 pub struct Watch {
-    /// As the scenario writes it.
+    /// The check as written in the scenario.
     pub text: String,
-    /// Its word.
+    /// The check's name.
     pub word: String,
-    /// Its kind.
+    /// The kind of property that the check tests.
     pub claim: Property,
-    /// A symptom expects it to fail.
+    /// Whether a symptom of the scenario expects this check to fail.
     pub expected: bool,
     pub(crate) check: Box<dyn Check>,
     pub(crate) failed: bool,
-    /// It was said that what it awaits has not come about.
+    /// Whether a liveness violation has already been reported for this check.
     pub(crate) overdue: bool,
-    /// It measures, and so hears nothing while the metrics are closed.
+    /// Whether the check only collects metrics, and so receives no events while the metrics are
+    /// closed.
     measures_only: bool,
 }
 
 impl Watch {
-    /// A check that has seen nothing yet, as it is written and by its word.
+    /// Wraps a check that has seen no events yet. The pair is its text in the scenario and its
+    /// name.
     pub(crate) fn new(
         (text, word): (String, String),
         claim: Property,
@@ -71,11 +75,11 @@ impl Watch {
     }
 }
 
-/// Clients that wait for events.
+/// The clients that are waiting for events.
 #[derive(Default)]
 pub(crate) struct Awaited(Vec<Wait>);
 
-/// One of them: for which words, whether one has come, and whom to wake.
+/// One client's wait for any of a set of event names.
 struct Wait {
     words: &'static [&'static str],
     came: bool,
@@ -83,13 +87,13 @@ struct Wait {
 }
 
 impl Awaited {
-    /// Begins to wait, at the place that is returned.
+    /// Registers a wait for any of the named events, and returns its index for `poll`.
     pub(crate) fn begin(&mut self, words: &'static [&'static str]) -> usize {
         self.0.push(Wait { words, came: false, waker: None });
         self.0.len() - 1
     }
 
-    /// Whether an event has come since.
+    /// Returns `Ready` once one of the events has occurred since the wait was registered.
     pub(crate) fn poll(&mut self, place: usize, cx: &Context<'_>) -> Poll<()> {
         let wait = &mut self.0[place];
         if wait.came {
@@ -109,53 +113,56 @@ impl Awaited {
     }
 }
 
-/// The watches that hear of the events of one type and word, in their order.
+/// The checks that subscribe to events of one type and name, as ascending indices into
+/// `History::watches`.
 struct Hearers {
     word: &'static str,
     of: TypeId,
     watches: Vec<usize>,
 }
 
-/// The stream's consumers.
+/// The consumers of a run's events: the checks, the plan's triggers and the trace.
 #[derive(Default)]
 pub struct History {
     pub(crate) watches: Vec<Watch>,
-    /// The most frequent ones first.
+    /// The subscriber lists, with the most frequent events first.
     hearers: Vec<Hearers>,
     pub(crate) triggers: Vec<Trigger>,
     pub(crate) awaited: Awaited,
-    /// Triggers whose event happened: (line, host, delay).
+    /// The triggers whose event has occurred, as (plan entry, host, delay).
     pub(crate) due: Vec<(usize, usize, Time)>,
     pub(crate) roles: Vec<Option<Role>>,
-    /// Moment at which each host took its present role; the latest leader is the leader.
+    /// When each host took its current role. If several hosts report being the leader, the most
+    /// recent one counts.
     pub(crate) role_since: Vec<Time>,
     /// Whether any node has reported the role `leader`.
     pub(crate) had_leader: bool,
     pub(crate) violations: Vec<Violation>,
-    /// The first violation of a check that nobody expected, by its place in `violations`.
+    /// The index in `violations` of the first unexpected violation.
     pub(crate) unsafe_at: Option<usize>,
-    /// Operations that were asked for, where they are written down.
+    /// The operations that clients invoked. Recorded only with `Trace::Ops`.
     pub(crate) asked: Vec<Op>,
     pub(crate) trace: Vec<Line>,
     level: Trace,
-    /// Whether the plan's triggers listen: during the load.
+    /// Whether the plan's triggers are active, which they are during the load phase.
     pub(crate) armed: bool,
-    /// Whether the measures still take notice: until the settling is over.
+    /// Whether metrics are still being collected, which they are until the end of the settle phase.
     pub(crate) measuring: bool,
-    /// Whether clients prepare for the load; what they do then is checked, and not measured.
+    /// Whether the run is in the prepare phase. Client operations in that phase are checked but
+    /// excluded from metrics.
     pub(crate) preparing: bool,
     pub(crate) acks: u64,
     pub(crate) measures: Vec<Measure>,
     overlay: BTreeSet<usize>,
-    /// The `sometimes` whose first time is wanted, and when that was.
+    /// The name of the `sometimes` check whose first occurrence is recorded in `reached_at`.
     pub(crate) reach: Option<String>,
     pub(crate) reached_at: Option<Time>,
-    /// The last event of each word that each host recorded, if somebody wants to know.
+    /// Each host's last event of each name. Recorded only if a snapshot was requested.
     pub(crate) said: Option<LastEvents>,
 }
 
 impl History {
-    /// Nothing has happened yet.
+    /// Creates an empty history for a run with `hosts` hosts.
     pub fn new(watches: Vec<Watch>, hosts: usize, level: Trace) -> History {
         History {
             watches,
@@ -167,7 +174,7 @@ impl History {
         }
     }
 
-    /// Takes in one fact.
+    /// Adds an event to the digest and passes it to the triggers, the trace and the checks.
     pub fn record(&mut self, world: &mut World, host: usize, event: &dyn Event) {
         let now = world.now();
         let boot = world.env.hosts[host].boot();
@@ -309,7 +316,8 @@ impl History {
         });
     }
 
-    /// Asks the checks that judge whole histories. Why some of them cannot decide.
+    /// Runs the checks that need the whole history. Returns the reasons why any of them could not
+    /// decide.
     pub fn conclude(&mut self, world: &World) -> Vec<String> {
         let mut undecided = Vec::new();
         if self.unsafe_at.is_some() {
@@ -334,15 +342,15 @@ impl History {
         undecided
     }
 
-    /// Merges the evidence of all checks. A violation that a check found at the end of the run is dated by
-    /// the operation that it blames.
+    /// Merges the evidence of all checks. A violation that a check found at the end of the run gets
+    /// the completion time of the operation that it blames.
     pub(crate) fn evidence(&mut self, world: &World) -> Evidence {
         let view = View { world, roles: &self.roles };
         let mut all = Evidence::default();
         for (index, watch) in self.watches.iter().enumerate() {
             let mut evidence = watch.check.evidence(&view);
             if watch.failed || watch.overdue {
-                // It has stopped observing, so what it has not seen means nothing.
+                // A failed check has stopped observing, so gaps in its evidence are meaningless.
                 evidence.gaps.clear();
                 evidence.mistake = None;
             }
@@ -360,7 +368,8 @@ impl History {
         all
     }
 
-    /// Whether a watch heard any event beyond the kernel's own, unless those are all that it listens to.
+    /// Whether a check received any event that it tests. `KernelEvent`s do not count, unless the
+    /// check subscribes to nothing else.
     fn heard_its_subject(&self, watch: usize) -> bool {
         let kernel = TypeId::of::<KernelEvent>();
         let Hears::Only(types) = self.watches[watch].check.hears() else { return true };
@@ -375,7 +384,8 @@ impl History {
         self.violations.push(violation);
     }
 
-    /// All violations, that first which makes the run unsafe, whenever it was.
+    /// Removes and returns all violations. The first unexpected one, which makes the run unsafe, is
+    /// moved to the front.
     pub fn violations(&mut self) -> Vec<Violation> {
         let mut all = std::mem::take(&mut self.violations);
         if let Some(at) = self.unsafe_at {
@@ -384,7 +394,7 @@ impl History {
         all
     }
 
-    /// What checks let pass because of faults.
+    /// Returns the cases that checks tolerated because of faults.
     pub fn excused(&self) -> Vec<Excuse> {
         let one = |watch: &Watch| {
             let Excused { count, text, .. } = watch.check.excused().filter(|e| e.count > 0)?;
@@ -393,13 +403,14 @@ impl History {
         self.watches.iter().filter_map(one).collect()
     }
 
-    /// How many claims the run could have failed over.
+    /// The number of checks that could have failed the run: the `always` and `eventually` ones.
     pub fn claims(&self) -> u64 {
         let claims = [Property::Always, Property::Eventually];
         self.watches.iter().filter(|w| claims.contains(&w.claim)).count() as u64
     }
 
-    /// Lets the lines act whose condition holds now. Whether others still wait for theirs.
+    /// Fires the planned faults whose metric condition holds now. Returns whether any others are
+    /// still waiting for their condition.
     pub(crate) fn look_at_measures(&mut self, world: &mut World) -> Result<bool, String> {
         let waits = |t: &Trigger| t.left > 0 && Condition::of(&t.word).is_some();
         if !self.armed || !self.triggers.iter().any(waits) {
@@ -421,7 +432,7 @@ impl History {
         Ok(self.triggers.iter().any(waits))
     }
 
-    /// Closes the measures: what happens later, in the blackout, is not part of them.
+    /// Finalises the metrics. Later events, such as those of the final fault, do not affect them.
     pub fn close_measures(&mut self, world: &World) {
         self.measuring = false;
         let view = View { world, roles: &self.roles };
@@ -429,14 +440,15 @@ impl History {
     }
 }
 
-/// The watches that hear of such an event, found once for each word.
+/// Returns the checks that subscribe to this event. The list is computed once per event name and
+/// cached.
 fn hearers<'a>(
     known: &'a mut Vec<Hearers>,
     watches: &[Watch],
     (event, word): (&dyn Event, &'static str),
 ) -> &'a [usize] {
     let of = (event as &dyn Any).type_id();
-    // A word that lies in two places is only found out about twice.
+    // Names are compared by address. A name stored at two addresses merely gets two cache entries.
     let found = known.iter().position(|known| std::ptr::eq(known.word, word) && known.of == of);
     let at = found.unwrap_or_else(|| {
         let hears = |check: &dyn Check| check.hears().covers(of) && !check.ignores(event);
@@ -456,7 +468,8 @@ fn violation(world: &World, check: String, at_ns: Time, finding: Finding) -> Vio
     Violation { check, at_ns, hosts, text: finding.text }
 }
 
-/// Makes room. The end of a run is worth more than its beginning, of which what a story tells stays.
+/// Frees space in a full trace. The end of a run matters more than its start, so the first half
+/// keeps only its timeline events, and loses those too if they are too many.
 fn thin(trace: &mut Vec<Line>) {
     let half = trace.len() / 2;
     let mut at = 0;
@@ -474,7 +487,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_trace_keeps_its_end_and_what_a_story_tells() {
+    fn compacted_trace_keeps_its_end_and_timeline_events() {
         let line = |at: u64, weight| Line {
             at,
             host: String::new(),
@@ -493,7 +506,7 @@ mod tests {
             trace.iter().map(|line| line.at).collect()
         };
         assert_eq!(thinned(every(20)), [vec![0, 20, 40], (50..100).collect()].concat());
-        // Where all of it is a story there is no room for all of it.
+        // If every line is a timeline event, the first half is dropped entirely.
         assert_eq!(thinned(every(1)), (50..100).collect::<Vec<_>>());
     }
 }

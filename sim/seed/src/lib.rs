@@ -1,17 +1,18 @@
-//! One seed: runs a cluster on madsim in virtual time, and knows no concrete node, nor what is done with many
-//! seeds. That is `kernel`'s, which stands on this crate.
+//! Runs one seed: a cluster on madsim, in virtual time. This crate knows no concrete node type.
+//! Work that spans many seeds is in `kernel`, which builds on this crate.
 //!
 //! madsim intercepts libc's clocks, threads and random numbers, and runs the tasks that node code
-//! spawns on it. Network, file system and timers are our own ([`world`]), and so is the queue of host
-//! tasks. Data flows one way: scenario and profile -> plan -> run -> history -> verdict.
+//! spawns on it. This crate implements the network, the file system and the timers ([`world`]), as
+//! well as the run queue of host tasks. Data flows one way: scenario and profile -> plan -> run ->
+//! history -> verdict.
 //!
-//! Read in this order: `scenario`, `plan`, `run`, `world`, `history`, `check`. The laws of hardware are in
-//! `model`, pure and property-tested.
+//! Read in this order: `scenario`, `plan`, `run`, `world`, `history`, `check`. The hardware models
+//! are in `model`; they are pure and property-tested.
 
 #[cfg(not(madsim))]
 compile_error!(
-    "the simulator needs `--cfg madsim`: build from the project's folder, where .cargo/config.toml \
-     sets it, and without RUSTFLAGS in the environment"
+    "the simulator needs `--cfg madsim`: build from the project's directory, where \
+     .cargo/config.toml sets it, and without RUSTFLAGS in the environment"
 );
 
 pub use host::doc;

@@ -1,6 +1,6 @@
-//! madsim's clock in the world's terms. It drives `madsim::time` and the clocks of the standard
-//! library. It is the same on all hosts, and no clock fault changes it. The executor keeps it equal to
-//! the world's time whenever node code runs.
+//! madsim's clock, converted to the world's time. It drives `madsim::time` and the clocks of the
+//! standard library. It is the same on all hosts, and no clock fault changes it. The executor keeps
+//! it equal to the world's time whenever node code runs.
 
 use std::pin::pin;
 use std::task::{Context, Waker};
@@ -11,14 +11,14 @@ use madsim::time::TimeHandle;
 
 use crate::Time;
 
-/// Longer than any timer.
+/// A duration longer than any timer.
 pub(crate) const FOREVER: Duration = Duration::from_secs(1 << 60);
 
 /// A handle to madsim's clock and timers.
 #[derive(Clone)]
 pub(crate) struct MadsimClock {
     time: TimeHandle,
-    /// What madsim's clock showed at the world's time 0.
+    /// The reading of madsim's clock at the world's time 0.
     origin: Instant,
 }
 

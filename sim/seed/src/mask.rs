@@ -1,9 +1,12 @@
-//! Which operations of the load a plan leaves out. An operation is named by its client, counted from 0
-//! over the whole run, and by its number within its workload. A mask either names what it leaves out or
-//! what it keeps: a plan that was shrunk keeps a few of many hundred, and says so in a few lines.
+//! Masks: the workload operations that a plan skips. An operation is identified by its client,
+//! counted from 0 over the whole run, and by its number within its workload. A mask lists either
+//! the operations to skip or those to keep. A shrunk plan keeps a few out of many hundreds, so
+//! listing those takes only a few lines.
 //!
-//! Numbers of a client's operations have gaps, for a workload deals them out in turn; a range, with both
-//! ends in it, means those of that client only. Left out: naming operations by what they ask for.
+//! A client's operation numbers have gaps, because a workload assigns them to its clients
+//! round-robin. A range is inclusive and covers only that client's operations.
+//!
+//! Not supported: selecting operations by their content.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,28 +15,28 @@ use crate::doc::Reader;
 /// An operation: (client, op).
 pub type Op = (u64, u64);
 
-/// Ranges of operations by client, both ends included.
+/// Inclusive ranges of operation numbers, by client.
 pub type Ranges = BTreeMap<u64, Vec<(u64, u64)>>;
 
-/// What a plan leaves out of the load.
+/// The workload operations that a plan skips.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mask {
-    /// These, and nothing else.
+    /// Skips only the listed operations.
     Skips(Ranges),
-    /// All but these.
+    /// Skips all operations except the listed ones.
     Keeps(Ranges),
 }
 
 impl Default for Mask {
-    /// Leaves nothing out.
+    /// A mask that skips nothing.
     fn default() -> Mask {
         Mask::Skips(Ranges::new())
     }
 }
 
 impl Mask {
-    /// Keeps these of the operations that are known, and none that are not. What lies next to each other
-    /// among the known ones becomes a range.
+    /// Creates a mask that keeps only the operations that are in both `kept` and `known`.
+    /// Operations that are adjacent in `known` are merged into a range.
     pub fn keeping(kept: &BTreeSet<Op>, known: &BTreeSet<Op>) -> Mask {
         let mut ranges = Ranges::new();
         let mut last: Option<Op> = None;
@@ -52,7 +55,7 @@ impl Mask {
         Mask::Keeps(ranges)
     }
 
-    /// Whether it leaves this operation out.
+    /// Whether the mask skips this operation.
     pub fn skips(&self, client: u64, op: u64) -> bool {
         let named = |ranges: &Ranges| {
             ranges
@@ -65,7 +68,7 @@ impl Mask {
         }
     }
 
-    /// As an artifact says it, with a line break before each table.
+    /// Formats the mask as the TOML tables of an artifact, with a newline before each table.
     pub(crate) fn show(&self) -> String {
         let (word, ranges) = match self {
             Mask::Skips(ranges) => ("skip", ranges),
@@ -80,7 +83,8 @@ impl Mask {
             format!("\n[[{word}]]\nclient = {client}\nops = [{}]\n", ops.join(", "))
         };
         match self {
-            // A plan that keeps nothing still has to say so.
+            // A mask that keeps nothing still needs a table, or it would be read as skipping
+            // nothing.
             Mask::Keeps(ranges) if ranges.is_empty() => "\n[[keep]]\nclient = 0\nops = []\n".into(),
             _ => ranges.iter().map(table).collect(),
         }
@@ -100,7 +104,8 @@ impl Mask {
             (count, ranges)
         });
         if skips.0 > 0 && keeps.0 > 0 {
-            reader.problem("keep.0", "a plan names what it skips or what it keeps, not both");
+            reader
+                .problem("keep.0", "a plan may have `[[skip]]` or `[[keep]]` tables, but not both");
         }
         if keeps.0 > 0 { Mask::Keeps(keeps.1) } else { Mask::Skips(skips.1) }
     }
@@ -118,17 +123,24 @@ fn read_table(reader: &mut Reader<'_>, word: &str, i: usize, ranges: &mut Ranges
         match (a.trim().parse::<u64>(), b.trim().parse::<u64>()) {
             (Ok(a), Ok(b)) if a <= b => list.push((a, b)),
             (Ok(_), Ok(_)) => {
-                reader.problem(&format!("{section}.ops"), format!("`{text}` runs backwards"));
+                reader.problem(
+                    &format!("{section}.ops"),
+                    format!("`{text}` is not a valid range: its start is greater than its end"),
+                );
             }
             _ => {
-                let problem = format!("`{text}` is neither an operation nor a range such as 3..17");
+                let problem =
+                    format!("`{text}` is neither an operation number nor a range such as 3..17");
                 reader.problem(&format!("{section}.ops"), problem);
             }
         }
     }
     let (true, Some(client)) = (reader.problems.len() == before, client) else {
         if reader.problems.len() == before {
-            reader.problem(&section, format!("a {word} names `client` and `op` by number"));
+            reader.problem(
+                &section,
+                format!("a `[[{word}]]` table needs `client` and `op` as numbers"),
+            );
         }
         return;
     };
@@ -142,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_become_a_range_of_their_client() {
+    fn adjacent_operations_of_a_client_merge_into_a_range() {
         let known: BTreeSet<Op> = [(0, 0), (0, 5), (0, 10), (0, 15), (1, 1), (1, 6)].into();
         let kept = [(0, 5), (0, 10), (1, 1), (1, 6)].into();
         let mask = Mask::keeping(&kept, &known);
@@ -155,7 +167,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_mask_keeps_exactly_what_it_was_told(
+        fn mask_keeps_exactly_the_chosen_operations(
             known in prop::collection::btree_set((0u64..4, 0u64..40), 0..60),
             chosen in prop::collection::vec(any::<bool>(), 60),
         ) {

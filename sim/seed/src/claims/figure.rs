@@ -1,12 +1,14 @@
-//! A figure as a report prints it, read with the precision it is printed to: `4.9` stands for everything
-//! from 4.85 to 4.95, `942MB` for 941.5 MB to 942.5 MB. What is printed may also be a range (`8MB..12MB`,
-//! widened by half a last digit at both ends), a bound (`> 10s`, `< 12MB`), or several figures of which only
-//! the order is claimed (`22ms -> 128ms -> 611ms`). `60K` is read to the thousand,
-//! `56%` to the hundredth, and of three grades the least is 1 (`Poor`, `Good`, `Excellent`).
+//! Figures from published reports, parsed with the precision to which they are printed: `4.9`
+//! covers 4.85 to 4.95, and `942MB` covers 941.5 MB to 942.5 MB. `60K` is precise to a thousand and
+//! `56%` to a hundredth. The grades `Poor`, `Good` and `Excellent` count as 1, 2 and 3.
 //!
-//! Figures are compared in the units that a run's JSON uses: milliseconds, bytes, plain numbers. Left out:
-//! what trailing zeros mean. `500ms` is read to the millisecond, though its author may have rounded to
-//! hundreds.
+//! A report may also print a range (`8MB..12MB`, widened by half of the last digit at both ends), a
+//! bound (`> 10s`, `< 12MB`), or several figures for which only the order is claimed
+//! (`22ms -> 128ms -> 611ms`).
+//!
+//! Figures are compared in the units of a run's JSON output: milliseconds, bytes or plain numbers.
+//! Trailing zeros always count as significant: `500ms` is precise to the millisecond, although its
+//! author may have rounded to hundreds.
 
 use host::unit::{nanos, parse_duration, parse_size};
 
@@ -22,7 +24,8 @@ pub enum Dimension {
 }
 
 impl Dimension {
-    /// Whether a measure with this unit, as JSON names it, can be compared with such a figure.
+    /// Whether a metric with this unit, as named in JSON, can be compared with a figure of this
+    /// dimension.
     pub fn fits(self, unit: &str) -> bool {
         match self {
             Dimension::Time => unit == "ms",
@@ -32,23 +35,23 @@ impl Dimension {
     }
 }
 
-/// Grades from 1 on.
+/// The grades, in order of their values 1, 2 and 3.
 const GRADES: [&str; 3] = ["Poor", "Good", "Excellent"];
-/// Their unit.
+/// The unit of a figure that is a grade.
 const GRADE: &str = "grade";
 
 /// One printed figure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Figure {
-    /// All digits, without the point.
+    /// All digits, without the decimal point.
     digits: u64,
-    /// Digits behind the point.
+    /// The number of digits after the decimal point.
     places: u32,
-    /// As printed.
+    /// The unit as printed.
     unit: String,
-    /// Nanoseconds, bytes or ones in the unit.
+    /// The size of `unit` in nanoseconds, in bytes or as a plain factor.
     scale: u64,
-    /// What it is a figure of.
+    /// The kind of quantity.
     pub dimension: Dimension,
 }
 
@@ -82,43 +85,44 @@ impl Figure {
             _ if unit == "%" => (1, Dimension::Number),
             (Ok(time), _) => (nanos(time), Dimension::Time),
             (_, Ok(size)) => (size.0, Dimension::Bytes),
-            _ => return Err(format!("{}: `{unit}` is no unit here", wrong())),
+            _ => return Err(format!("{} (unknown unit `{unit}`)", wrong())),
         };
         let places = part.len() as u32 + if unit == "%" { 2 } else { 0 };
         Ok(Figure { digits, places, unit: unit.to_string(), scale, dimension })
     }
 
-    /// Half digits of the last place as a number in the unit of comparison.
+    /// Converts a count of half-steps of the last printed digit to the unit of comparison.
     fn halves(&self, halves: i128) -> f64 {
         let per = if self.dimension == Dimension::Time { 1_000_000 } else { 1 };
         let below = 2 * 10_i128.pow(self.places) * per;
         (halves * i128::from(self.scale)) as f64 / below as f64
     }
 
-    /// The figure itself.
+    /// The figure's value in milliseconds, in bytes or as a plain number.
     pub fn value(&self) -> f64 {
         self.halves(2 * i128::from(self.digits))
     }
 
-    /// The least that is printed like this.
+    /// The lowest value that rounds to this figure.
     pub fn low(&self) -> f64 {
         self.halves(2 * i128::from(self.digits) - 1)
     }
 
-    /// The most that is printed like this.
+    /// The highest value that rounds to this figure.
     pub fn high(&self) -> f64 {
         self.halves(2 * i128::from(self.digits) + 1)
     }
 
-    /// The figure, if it is a plain number.
+    /// Returns the value of a plain number, or an error for a time or a size.
     fn number(self) -> Result<f64, String> {
         match self.dimension {
             Dimension::Number => Ok(self.value()),
-            _ => Err("it has a unit".into()),
+            _ => Err("the figure is not a plain number".into()),
         }
     }
 
-    /// Another value in the unit of this figure, to one place more and at least three digits.
+    /// Formats `value` in this figure's unit, with one more decimal place and at least three
+    /// significant digits.
     pub fn show(&self, value: f64) -> String {
         if self.unit == GRADE {
             let at = (value.round() as usize).clamp(1, GRADES.len()) - 1;
@@ -139,23 +143,23 @@ impl Figure {
     }
 }
 
-/// What a report prints in one place.
+/// A published value: a single figure, a range, a bound or an ordering.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Printed {
-    /// `4.9`.
+    /// A single figure, such as `4.9`.
     One(Figure),
-    /// `17GB..29GB`.
+    /// A range, such as `17GB..29GB`.
     Range(Figure, Figure),
-    /// `> 10s`.
+    /// A lower bound, such as `> 10s`.
     MoreThan(Figure),
-    /// `< 12MB`.
+    /// An upper bound, such as `< 12MB`.
     LessThan(Figure),
-    /// `22ms -> 128ms`.
+    /// An ordering, such as `22ms -> 128ms`.
     Order(Vec<Figure>),
 }
 
 impl Printed {
-    /// Parses what a report prints.
+    /// Parses a value as a report prints it.
     pub fn parse(text: &str) -> Result<Printed, String> {
         let text = text.trim();
         if text.contains("->") {
@@ -163,10 +167,12 @@ impl Printed {
                 text.split("->").map(Figure::parse).collect::<Result<_, _>>()?;
             let alike = figures.iter().all(|f| f.dimension == figures[0].dimension);
             if !alike {
-                return Err(format!("`{text}`: figures of one order have one kind of unit"));
+                return Err(format!(
+                    "`{text}`: all figures of an ordering must have one kind of unit"
+                ));
             }
             if figures.windows(2).any(|pair| pair[0].value() == pair[1].value()) {
-                return Err(format!("`{text}`: figures of one order differ from each other"));
+                return Err(format!("`{text}`: adjacent figures of an ordering must differ"));
             }
             return Ok(Printed::Order(figures));
         }
@@ -184,12 +190,12 @@ impl Printed {
         let from = if bare { format!("{}{}", from.trim(), to.unit) } else { from.to_string() };
         let from = Figure::parse(&from)?;
         if from.dimension != to.dimension || from.value() >= to.value() {
-            return Err(format!("`{text}`: a range goes from less to more, in one kind of unit"));
+            return Err(format!("`{text}`: a range must be ascending and have one kind of unit"));
         }
         Ok(Printed::Range(from, to))
     }
 
-    /// The figure whose unit and precision others are shown in.
+    /// The figure whose unit and precision are used to format values for comparison.
     pub fn model(&self) -> &Figure {
         match self {
             Printed::One(f) | Printed::MoreThan(f) | Printed::LessThan(f) => f,
@@ -198,7 +204,7 @@ impl Printed {
         }
     }
 
-    /// From where to where the report's value may lie; of a bound or an order nothing is said.
+    /// The interval that contains the published value, or `None` for a bound or an ordering.
     pub fn interval(&self) -> Option<(f64, f64)> {
         match self {
             Printed::One(f) => Some((f.low(), f.high())),
@@ -208,7 +214,8 @@ impl Printed {
     }
 }
 
-/// Whether a report and a scenario say the same quantity, in whatever unit.
+/// Whether a report's value and a scenario's effective value are the same quantity, possibly in
+/// different units.
 pub fn same(document: &str, in_force: &str) -> bool {
     fn both<T: PartialEq>(a: &str, b: &str, parse: impl Fn(&str) -> Result<T, String>) -> bool {
         matches!((parse(a), parse(b)), (Ok(a), Ok(b)) if a == b)
@@ -231,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_figure_is_read_with_the_precision_it_is_printed_to() {
+    fn figure_interval_follows_printed_precision() {
         assert_eq!(interval("4.9"), (4.85, 4.95));
         assert_eq!(interval("353"), (352.5, 353.5));
         assert_eq!(interval("942MB"), (941.5e6, 942.5e6));
@@ -253,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_figure_is_refused() {
+    fn invalid_figure_is_rejected() {
         for text in ["", "fast", "4,9", "4.", ".5", "5 parsecs", "1..", "9MB..8MB", "1ms..2MB"] {
             assert!(Printed::parse(text).is_err(), "{text}");
         }
@@ -263,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_shown_as_the_document_prints_its_own() {
+    fn value_is_formatted_like_the_published_figure() {
         let show = |like: &str, value: f64| Figure::parse(like).unwrap().show(value);
         assert_eq!(show("4.9", 5.0312), "5.03");
         assert_eq!(show("942MB", 938_219_000.0), "938.2MB");
@@ -275,20 +282,20 @@ mod tests {
     }
 
     #[test]
-    fn one_quantity_may_be_written_in_two_ways() {
+    fn same_quantity_matches_across_units() {
         assert!(same("1000ms..3000ms", "1s..3s") && same("8MB", "8000kB") && same("100", "100"));
         assert!(!same("8MB", "8MiB") && !same("100", "1000") && same("json", "json"));
     }
 
     proptest! {
         #[test]
-        fn no_text_panics(text in "[0-9.a-zA-Z<> -]{0,20}|.{0,20}") {
+        fn parse_never_panics(text in "[0-9.a-zA-Z<> -]{0,20}|.{0,20}") {
             let _ = Printed::parse(&text);
         }
 
-        /// Whatever would be printed with the same digits lies in the interval, and nothing else does.
+        /// The interval contains exactly the values that are printed with the same digits.
         #[test]
-        fn an_interval_is_what_rounds_to_the_figure(
+        fn interval_contains_the_values_that_round_to_the_figure(
             thousandths in 0u64..10_000_000, places in 0usize..3,
         ) {
             let value = thousandths as f64 / 1000.0;

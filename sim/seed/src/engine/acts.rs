@@ -1,6 +1,8 @@
-//! The plan at work: a line that is due finds its hosts, acts through its fault, and is written down as it
-//! was fired; later it ends.
-//! What it draws is keyed by the scenario's line, so that no other line can shift it.
+//! Executes the plan. When a planned fault is due, the engine selects its hosts, injects it and
+//! records it as fired. Later it ends the fault.
+//!
+//! A fault's random streams are keyed by its position in the scenario, so no other fault can shift
+//! them.
 
 use super::{Engine, PlanLine, Stage};
 use crate::Time;
@@ -11,7 +13,8 @@ use crate::plan::{Fired, Selector, When};
 use crate::world::{EngineEvent, World};
 
 impl Engine {
-    /// A line of the plan acts. It is recorded for when it was due, so that its replay is due then too.
+    /// Fires a planned fault. It is recorded with the time at which it was due, so that a replay is
+    /// due at the same time.
     pub(super) fn fire(&mut self, at: Time, line: usize, there: Option<usize>) {
         let Stage::Load { until } = self.stage else { return };
         let shared = self.shared;
@@ -51,14 +54,15 @@ impl Engine {
         };
         drop(history);
         if hosts.is_empty() {
-            // It found nobody; the artifact keeps it all the same, for the engine woke for it.
+            // No host was selected. The artifact still records the fault, because the engine woke
+            // up for it.
             self.report.fired.push((line, fired));
             return;
         }
         if hosts.iter().all(|host| !control.world.env.hosts[*host].is_live()) {
             self.report.down.insert(line);
         }
-        // All faults end with the load.
+        // All faults end with the load phase.
         control.until = if fired.lasts > 0 { until.min(fired.at + fired.lasts) } else { until };
         let text = fault.begin(&mut control, &hosts);
         let survivors = control.survivors;
@@ -71,27 +75,28 @@ impl Engine {
         for (after, number) in agains {
             world.env.scheduler.schedule(at + after, EngineEvent::FaultAgain { line, number });
         }
-        // The plan's act stands before what it did.
+        // The fault's own event precedes the events that it caused.
         let kind = fired.kind.clone();
         world.env.outbox.push_front(hosts[0], KernelEvent::Fault { kind, text });
         self.report.fired.push((line, fired));
         self.active.push((line, hosts));
     }
 
-    /// Strikes up to this one become lines: what the one that strikes does, when and on whom of its own.
+    /// Appends a plan entry for each firing of a repeating fault, up to the given index. Each entry
+    /// has the same action as the repeating fault, but its own time and hosts.
     fn strikes(&mut self, world: &World, line: usize) {
         let lines = &mut self.setup.lines;
         while lines.len() <= line {
             let next = world.env.faults.strikes()[lines.len() - self.planned];
             let (PlanLine::Drawn(drawn), fault) = &lines[next.of] else {
-                unreachable!("a line of an artifact strikes once")
+                unreachable!("a fault replayed from an artifact fires only once")
             };
             let strike = (PlanLine::Drawn(drawn.strike(next.nth, next.after)), fault.clone());
             lines.push(strike);
         }
     }
 
-    /// A line of the plan acts again, if it still lasts.
+    /// Runs a follow-up action of a planned fault, if the fault is still active.
     pub(super) fn again(&mut self, at: Time, line: usize, number: u64) {
         let Some((_, hosts)) = self.active.iter().find(|(l, _)| *l == line) else { return };
         let mut world = self.shared.world();
@@ -113,7 +118,7 @@ impl Engine {
         }
     }
 
-    /// A line of the plan ends.
+    /// Ends a planned fault, if it is active.
     pub(super) fn end_line(&mut self, line: usize) {
         let Some(i) = self.active.iter().position(|(l, _)| *l == line) else { return };
         let (_, hosts) = self.active.remove(i);
@@ -123,18 +128,20 @@ impl Engine {
     }
 }
 
-/// Steps of a line, by which its draws are keyed as well; acts in between have numbers of their own.
+/// The step numbers that key a fault's random streams. Follow-up actions use `STEP_AGAIN` plus
+/// their own number.
 const BEGIN: u64 = 0;
 const END: u64 = 1;
 const AGAIN: u64 = 2;
 
-/// What power losses left, by the names of the hosts.
+/// Replaces the host indices in power-loss outcomes with host names.
 fn named(world: &World, survivors: Vec<(usize, Vec<Survivor>)>) -> Vec<(String, Vec<Survivor>)> {
     let name = |(host, list): (usize, _)| (world.env.hosts[host].name().to_string(), list);
     survivors.into_iter().map(name).collect()
 }
 
-/// What a line's draws are keyed by: its place in the scenario, and not what else was drawn.
+/// Returns the key of a planned fault's random streams. It depends on the fault's position in the
+/// scenario, not on the other sampled faults.
 fn key(plan: &PlanLine) -> u64 {
     let (spec, n) = match plan {
         PlanLine::Drawn(drawn) => drawn.origin,
@@ -143,7 +150,7 @@ fn key(plan: &PlanLine) -> u64 {
     spec << 32 | n
 }
 
-/// Resolves a selector against the moment.
+/// Resolves a selector to hosts, using the current state of the cluster.
 fn select(
     control: &mut Control<'_>,
     history: &crate::history::History,
@@ -185,7 +192,8 @@ fn select(
                 let free = |h: &usize| Some(*h) != leader && !hosts.contains(&Some(*h));
                 hosts[i] = draw(control, live.iter().copied().filter(free).collect(), 1).pop();
             }
-            // With one of them missing the others would stand on the wrong sides.
+            // Select no host if any is missing. Otherwise the rest would shift position and end up
+            // on the wrong sides.
             hosts.into_iter().collect::<Option<_>>().unwrap_or_default()
         }
     }

@@ -1,7 +1,8 @@
-//! The phases of a run, and what moves it from one to the next. Boot, load, recovery, settle, dark, return,
-//! read back: each has a time after which it ends, and a condition on which it ends early. The last three
-//! exist only where something was promised to outlive a blackout, and they come also after something good
-//! did not happen in time: what is lost weighs more than what is late, and only reading back shows it.
+//! The phases of a run and the transitions between them: boot, load, recovery, settle, downtime,
+//! reboot and read-back. Each has a deadline and a condition that ends it early.
+//!
+//! The last three run only if a check requires data to survive the final fault. They run even after
+//! a liveness failure, because data loss is more serious and only the read-back can reveal it.
 
 use std::sync::Arc;
 
@@ -19,8 +20,8 @@ use crate::ready::{READY, Ready};
 use crate::workload::{Client, ClientFuture, Load};
 use crate::world::{EngineEvent, Moment, World};
 
-/// A branch takes one more than its number, up to this, from what the executor draws from, so that tasks
-/// interleave otherwise in each.
+/// A branch discards `1 + number % SHUFFLES` values from the executor's generators, so that tasks
+/// interleave differently in each branch.
 const SHUFFLES: u64 = 61;
 
 impl Engine {
@@ -29,7 +30,7 @@ impl Engine {
         self.shared.emit(&mut self.shared.world(), 0, &KernelEvent::Phase { name });
     }
 
-    /// Moves the run on, if it is time.
+    /// Advances to the next phase if the current one is finished.
     pub(super) fn step(&mut self) {
         let (now, stop, clients_left) = {
             let world = self.shared.world();
@@ -43,7 +44,10 @@ impl Engine {
             Stage::Boot if now >= self.setup.boot_ns => self.prepare(now),
             Stage::Prepare { .. } if clients_left == 0 => self.start_load(now),
             Stage::Prepare { until } if now >= until => {
-                self.give_up("a load with `before` is not done after an hour".to_string());
+                self.give_up(
+                    "a workload with `before` did not finish within an hour of virtual time"
+                        .to_string(),
+                );
             }
             Stage::Load { until } if clients_left == 0 || now >= until => self.heal(now),
             Stage::Recovery { until } if clients_left == 0 || now >= until => {
@@ -59,7 +63,7 @@ impl Engine {
         }
     }
 
-    /// Loads that come before the others run to their end, in a calm.
+    /// Runs the workloads with `before` to completion, without faults.
     fn prepare(&mut self, now: Time) {
         if self.setup.before.is_empty() {
             return self.start_load(now);
@@ -89,8 +93,8 @@ impl Engine {
         self.start_clients(numbers.collect(), |load, client| load.load(client));
     }
 
-    /// Puts the lines of the plan that are in force into the future. What a branch's line would have done
-    /// before the branch began is not done.
+    /// Schedules the armed plan entries, or registers their triggers. A branch's entries that were
+    /// due before the branch point are skipped.
     fn arm(&self, world: &mut World, history: &mut History, now: Time) {
         for line in self.armed.clone() {
             let (when, at) = match &self.setup.lines[line].0 {
@@ -126,8 +130,8 @@ impl Engine {
         }
     }
 
-    /// The run leaves its seed's draws. Lines that have not acted are forgotten, unless the plan is an
-    /// artifact, and the branch's own take their place.
+    /// Switches the run to the branch's random streams. Unless the plan is an artifact, faults that
+    /// have not fired are replaced by the branch's own.
     pub(super) fn fork(&mut self) {
         let Some(branch) = self.setup.fork else { return };
         let shared = self.shared;
@@ -199,7 +203,8 @@ impl Engine {
         }
     }
 
-    /// Ends every fault and starts what is down; the load ends too, unless it is to go on for a while.
+    /// Ends every fault and boots every node that is down. Also stops the workloads, unless the
+    /// scenario has a recovery phase.
     fn heal(&mut self, now: Time) {
         let goes_on = self.setup.recovery_ns > 0;
         if !goes_on {
@@ -230,11 +235,11 @@ impl Engine {
         self.enter(Stage::Recovery { until }, "heal");
         let mut world = self.shared.world();
         world.env.scheduler.schedule(until, EngineEvent::Phase);
-        // Clients that are done already have nothing to go on with.
+        // If all clients have already finished, the recovery phase ends immediately.
         world.env.scheduler.wake_engine();
     }
 
-    /// Clients ask for no more.
+    /// Cancels the client tasks.
     fn end_load(&mut self, now: Time) {
         let mut world = self.shared.world();
         for task in &self.client_tasks {
@@ -244,7 +249,7 @@ impl Engine {
         world.progress.end_load(now);
     }
 
-    /// Neither load nor faults from here on.
+    /// Starts the settle phase, which has neither workloads nor faults.
     fn enter_settle(&mut self, now: Time, name: &'static str) {
         if self.setup.recovery_ns > 0 {
             self.end_load(now);
@@ -254,7 +259,8 @@ impl Engine {
         self.shared.world().env.scheduler.schedule(now + ASK_EVERY_NS, EngineEvent::Phase);
     }
 
-    /// The first claim that has not come about: its word and what it awaits.
+    /// Returns the `eventually` checks that do not hold yet, each as its name and what it is
+    /// waiting for.
     fn awaited(&self) -> Vec<(String, String)> {
         let world = self.shared.world();
         let history = self.shared.history();
@@ -268,8 +274,8 @@ impl Engine {
             .collect()
     }
 
-    /// Whether some claim tells that the cluster is not back. What was late once is not asked about: that
-    /// excuses nothing which cannot be read now.
+    /// Whether any check reports that the cluster has not recovered. Earlier missed deadlines are
+    /// ignored, because they do not excuse a failed read now.
     fn is_away(&self) -> bool {
         let world = self.shared.world();
         let history = self.shared.history();
@@ -303,7 +309,7 @@ impl Engine {
         self.final_fault(now);
     }
 
-    /// Takes all nodes down at once, as `check.final_fault` says.
+    /// Takes all nodes down simultaneously, as configured by `check.final_fault`.
     fn final_fault(&mut self, now: Time) {
         let fault = self.setup.final_fault;
         let until = if fault == FinalFault::None { now } else { now + DARK_NS };
@@ -327,18 +333,20 @@ impl Engine {
 
     /// Ends a run that went through all of its phases.
     fn complete(&mut self) {
-        // The clients of a workload share its load, so only the first one is asked.
+        // The clients of a workload share one workload object, so only the first client's is
+        // queried.
         let loads = (0..).zip(&self.setup.loads).filter(|(number, (_, first))| number == first);
         self.report.untested = loads.filter_map(|(_, (load, _))| load.untested()).collect();
         self.report.completed = true;
         self.stage = Stage::Over;
     }
 
-    /// Something good did not happen in time. It is said once, and not again after the blackout.
+    /// Records a liveness violation. Each check is reported only once, so not again after the final
+    /// fault.
     fn liveness(&mut self, check: String, text: String) {
         let world = self.shared.world();
         let mut history = self.shared.history();
-        // One that was muted nobody asks for.
+        // A muted check is not in the list and is not reported.
         let Some(watch) = history.watches.iter_mut().find(|w| w.word == check) else { return };
         if std::mem::replace(&mut watch.overdue, true) {
             return;
@@ -371,7 +379,7 @@ impl Engine {
             return;
         }
         for (check, what) in self.awaited() {
-            self.liveness(check, format!("after the blackout: {what}"));
+            self.liveness(check, format!("after final fault: {what}"));
         }
         let overdue = self.is_away();
         self.shared.world().progress.begin_read_back(overdue);

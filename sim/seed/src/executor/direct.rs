@@ -1,8 +1,8 @@
-//! Direct mode: a single madsim task takes every turn, and yields to madsim only to wait for a distant timer.
-//! `madsim::time` and `madsim::rand` already work here.
+//! Direct mode: a single madsim task polls every runner, and yields to madsim only to wait for a
+//! distant timer. `madsim::time` and `madsim::rand` already work here.
 //!
-//! The mode ends after the first turn that spawns a madsim task. All tasks on this madsim node then come from
-//! that one turn, so the node can become the node of that turn's host.
+//! The mode ends after the first poll that spawns a madsim task. All tasks on this madsim node then
+//! come from that one poll, so the node can be assigned to the polled task's host.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -28,11 +28,11 @@ pub(super) enum Exit {
 pub(super) struct Spawned {
     pub engine: Box<Engine>,
     pub clock: MadsimClock,
-    /// The runner whose turn spawned it.
+    /// The runner that spawned the madsim task.
     pub by: Runner,
 }
 
-/// Takes turns on `node`, and leaves that node paused.
+/// Polls runners on `node` until direct mode ends, and leaves that node paused.
 pub(super) fn run(runtime: &Runtime, node: &NodeHandle, shared: Shared, engine: Engine) -> Exit {
     let id = node.id();
     let task = node.spawn(async move {
@@ -67,7 +67,7 @@ async fn take_turns(shared: Shared, mut engine: Engine) -> Exit {
         }
         while READY.with_borrow(Ready::is_empty) {
             let alarm =
-                shared.world().env.scheduler.next_alarm().expect("the phases of a run have ends");
+                shared.world().env.scheduler.next_alarm().expect("every phase has a deadline");
             if alarm - now <= slack {
                 now = alarm.saturating_add(AFTER_ALARM_NS);
             } else {

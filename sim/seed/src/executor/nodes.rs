@@ -9,8 +9,8 @@ use madsim::task::NodeId;
 
 use crate::shared::Shared;
 
-/// All nodes have the same name, because madsim answers `gethostname` with it and the first node exists
-/// before its host is known.
+/// Creates a madsim node. All nodes have the same name, because madsim returns it from
+/// `gethostname` and the first node exists before its host is known.
 pub(super) fn create_node(runtime: &Runtime) -> NodeHandle {
     runtime.create_node().name("wavetank").build()
 }

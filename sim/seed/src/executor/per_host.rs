@@ -1,12 +1,14 @@
 //! Per-host mode: each host is a madsim node, so that madsim tasks pause and die with their host.
 //!
-//! Each node has one worker, a madsim task that takes the turns of that host's tasks, so whatever they spawn
-//! belongs to the node. After a turn the worker picks the next runner and wakes that runner's worker. madsim
-//! interleaves the workers with the tasks that node code spawned, and advances the clock.
+//! Each node has one worker, a madsim task that polls that host's tasks, so whatever they spawn
+//! belongs to the node. After a poll the worker picks the next runner and wakes that runner's
+//! worker. madsim interleaves the workers with the tasks that node code spawned, and advances the
+//! clock.
 //!
-//! Two more nodes belong to no host. The engine's node also takes the turns of tasks that cannot be polled,
-//! and is where the tasks of a crashed host are dropped; whatever their `Drop` spawns is killed immediately.
-//! The timekeeper's node takes no turns: its worker is the one that timers and madsim tasks wake.
+//! Two more nodes belong to no host. The engine's node also handles wakeups of tasks that cannot be
+//! polled, and drops the tasks of a crashed host. Whatever their `Drop` spawns is killed
+//! immediately. The timekeeper's node polls no runners: its worker is the one that timers and
+//! madsim tasks wake.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -61,7 +63,8 @@ pub(super) fn run(
     (report.expect("the run has finished"), ids)
 }
 
-/// A panic in a madsim task ends the boot of its host, like a panic in a host task.
+/// Reports a panic in a madsim task. It ends the boot of the task's host, like a panic in a host
+/// task.
 fn panicked(world: &mut World, ids: &[NodeId], Panic { text, node }: Panic) {
     let now = world.now();
     match ids.iter().position(|id| Some(*id) == node) {
@@ -76,7 +79,7 @@ fn panicked(world: &mut World, ids: &[NodeId], Panic { text, node }: Panic) {
     }
 }
 
-/// A madsim node and what madsim has been told about it.
+/// A madsim node, with the host state that was last mirrored to it.
 struct Node {
     id: NodeId,
     /// `None` until the worker's first poll.
@@ -95,7 +98,7 @@ struct Dispatcher {
     clock: MadsimClock,
     /// The hosts by number, then the engine's node, then the timekeeper's.
     nodes: Vec<Node>,
-    /// The runner whose turn is next, while its worker waits to be polled.
+    /// The runner to poll next, set while its worker waits to be polled.
     next: Option<Runner>,
     /// The engine's alarms that madsim has a timer for.
     timers: BTreeSet<Time>,
@@ -137,7 +140,7 @@ impl Dispatcher {
         {
             let mut this = dispatcher.lock().expect("not shared yet");
             (0..ids.len()).for_each(|node| this.spawn_worker(node));
-            // The turn that spawned may also have stopped its host.
+            // The poll that spawned the madsim task may also have stopped its host.
             shared.world().env.hosts.mark_changed();
             this.mirror_hosts();
             shared.world().env.scheduler.follow_madsim(Some(this.clock.clone()));
@@ -166,11 +169,12 @@ impl Dispatcher {
         drop(node.spawn(worker));
     }
 
-    /// One poll of the worker of `node`: at most one turn.
+    /// Runs one poll of the worker of `node`, which polls at most one runner.
     fn work(&mut self, node: usize) {
         let shared = self.shared;
         READY.with_borrow_mut(Ready::forget_executor);
-        // Borrowing the world brings it up to madsim's time. During the turn time stands still.
+        // Borrowing the world brings it up to madsim's time. Time does not advance while the runner
+        // is polled.
         let clock = shared.world().env.scheduler.follow_madsim(None);
         self.mirror_hosts();
         if let Some(runner) = self.next.filter(|runner| self.node_of(*runner) == node) {
@@ -190,7 +194,8 @@ impl Dispatcher {
         }
     }
 
-    /// Wakes the worker that takes the next turn. If no runner is ready, sets a timer for the engine's alarm.
+    /// Wakes the worker of the next runner. If no runner is ready, sets a timer for the engine's
+    /// alarm.
     fn dispatch(&mut self) {
         if self.next.is_none() && !READY.with_borrow(Ready::is_empty) {
             self.next = Some(READY.with_borrow_mut(Ready::pick));
@@ -205,13 +210,13 @@ impl Dispatcher {
         while self.timers.first().is_some_and(|at| *at <= world.now()) {
             self.timers.pop_first();
         }
-        let alarm = world.env.scheduler.next_alarm().expect("the phases of a run have ends");
+        let alarm = world.env.scheduler.next_alarm().expect("every phase has a deadline");
         if self.timers.insert(alarm) {
             self.clock.wake_at(alarm, worker);
         }
     }
 
-    /// The node on which the runner takes its turn.
+    /// The node on which the runner is polled.
     fn node_of(&self, runner: Runner) -> usize {
         let Some(id) = runner.task() else { return self.engine_node() };
         let world = self.shared.world();

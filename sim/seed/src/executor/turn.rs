@@ -1,11 +1,11 @@
-//! One turn of the engine or of a task, the same in both modes.
+//! One poll of the engine or of a task, shared by both executor modes.
 
 use crate::engine::{Engine, Report};
 use crate::ready::{READY, Ready, Runner};
 use crate::shared::Shared;
 use crate::task;
 
-/// Gives the runner its turn. Returns the report if that turn ends the run.
+/// Polls the runner once. Returns the report if the run has ended.
 #[inline(always)]
 pub(super) fn turn(shared: Shared, engine: &mut Engine, runner: Runner) -> Option<Box<Report>> {
     READY.with_borrow_mut(Ready::begin_turn);

@@ -1,6 +1,7 @@
-//! Other settings for one host's node: an operator edits its file, or puts another version there. They are in
-//! force from the next boot on and stay, also after the heal; nothing takes them back.
-//! Left out: settings that a running process reads again.
+//! Configuration changes for one host's node, as when an operator edits its config file or installs
+//! another version. They take effect at the next boot and are never reverted, not even by the heal.
+//!
+//! Not modelled: reloading settings in a running process.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use host::text::quoted;
 
 use super::control::Control;
 
-/// `KEY=VALUE KEY=VALUE`, quoted as a shell has it.
+/// Overrides for a node's settings, written as `KEY=VALUE KEY=VALUE` with shell quoting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes(pub BTreeMap<String, String>);
 
@@ -17,10 +18,10 @@ impl Setting for Changes {
     const KIND: &'static str = "settings of the node";
 
     fn parse(text: &str, _: &'static str) -> Result<Changes, String> {
-        let words = shlex::split(text).ok_or("a quote is not closed")?;
+        let words = shlex::split(text).ok_or("unclosed quote")?;
         let pair = |word: &String| match word.split_once('=') {
             Some((key, value)) => Ok((key.to_string(), value.to_string())),
-            None => Err(format!("`{word}` is not KEY=VALUE; a value with spaces stands in quotes")),
+            None => Err(format!("`{word}` is not KEY=VALUE; put a value with spaces in quotes")),
         };
         words.iter().map(pair).collect::<Result<_, _>>().map(Changes)
     }
@@ -32,14 +33,15 @@ impl Setting for Changes {
 }
 
 impl Changes {
-    /// For a story: `, then with KEY=VALUE`, or nothing.
+    /// Returns `, then with KEY=VALUE` for the timeline, or an empty string if there are no
+    /// changes.
     pub fn told(&self) -> String {
         if self.0.is_empty() { String::new() } else { format!(", then with {}", self.show()) }
     }
 }
 
 impl Control<'_> {
-    /// The host's node has these settings from its next boot on.
+    /// Applies the changed settings to the host's node from its next boot on.
     pub fn change(&mut self, host: usize, changes: &Changes) {
         self.world.env.hosts[host].change_settings(changes.0.clone());
     }

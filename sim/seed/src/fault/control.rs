@@ -1,4 +1,4 @@
-//! The handle through which a fault acts. The files beside this one add its methods for each resource.
+//! The handle through which a fault acts. The sibling modules add its methods for each resource.
 
 use host::Rng;
 
@@ -7,29 +7,34 @@ use crate::event::KernelEvent;
 use crate::model::files::Survivor;
 use crate::world::World;
 
-/// What a fault may do to the world. Every act is booked to the plan's line that asked for it.
+/// A fault's handle to the simulated world. Every action is attributed to the plan entry that
+/// performs it.
 pub struct Control<'a> {
     pub(crate) world: &'a mut World,
-    /// The line of the plan that acts; effects are booked to it.
+    /// The index of the plan entry that is acting. Effects are attributed to it.
     pub(crate) line: usize,
-    /// For whom it hits and for what power losses leave; an artifact says both, and draws neither.
+    /// Samples the target hosts and the outcomes of power losses. A replay reads both from the
+    /// artifact instead.
     pub(crate) rng: Rng,
-    /// For all else that the fault draws, now and when it is replayed.
+    /// Samples all of the fault's other random choices, both in the original run and in a replay.
     pub(crate) own: Rng,
-    /// What draws are keyed by that happen while this line lasts.
+    /// The key of the random streams that are used while this fault is active.
     pub(crate) key: u64,
-    /// Outcomes of power losses by host, when an artifact is replayed. Who is not named had nothing to lose.
+    /// The recorded power-loss outcomes by host, when an artifact is replayed. A host that is not
+    /// listed had nothing to lose.
     pub(crate) replay: Option<Vec<(String, Vec<Survivor>)>>,
-    /// Outcomes of the power losses of this act.
+    /// The outcomes of the power losses that this action caused.
     pub(crate) survivors: Vec<(usize, Vec<Survivor>)>,
-    /// When this line acts again, counted from this act (ns), and under which number.
+    /// The follow-up actions that the fault has scheduled, as (delay from this action in ns,
+    /// number).
     pub(crate) agains: Vec<(Time, u64)>,
-    /// When this line ends, at the latest.
+    /// The latest time at which this fault ends.
     pub(crate) until: Time,
 }
 
 impl Control<'_> {
-    /// What that line may do now: its draws are keyed by the scenario's line and by the step.
+    /// Creates the handle for one action of a plan entry. Its random streams are keyed by `key`
+    /// (the fault's position in the scenario) and `step`.
     pub(crate) fn new(world: &mut World, line: usize, key: u64, step: u64) -> Control<'_> {
         let replay = None;
         let survivors = Vec::new();
@@ -39,18 +44,18 @@ impl Control<'_> {
         Control { world, line, rng, own, key, replay, survivors, agains, until: Time::MAX }
     }
 
-    /// Lets the fault act again, `after_ns` from this act on, unless it has ended by then. The draws of
-    /// that act are keyed by `number`, so each number serves once.
+    /// Schedules a call to `Fault::again`, `after_ns` after this action, unless the fault has ended
+    /// by then. `number` keys that call's random streams, so use each number only once.
     pub fn again(&mut self, after_ns: Time, number: u64) {
         self.agains.push((after_ns, number));
     }
 
-    /// How many hosts run the node under test; they come first.
+    /// The number of hosts that run the node under test. They come before the clients.
     pub fn nodes(&self) -> usize {
         self.world.env.hosts.nodes().len()
     }
 
-    /// How many hosts there are, those of clients included.
+    /// The number of hosts, including clients.
     pub fn hosts(&self) -> usize {
         self.world.env.hosts.len()
     }
@@ -60,31 +65,32 @@ impl Control<'_> {
         self.world.env.hosts[host].name().to_string()
     }
 
-    /// This act's own draws.
+    /// The random generator for this action.
     pub fn rng(&mut self) -> &mut Rng {
         &mut self.own
     }
 
-    /// Draws that are the same at each step of this line: what its beginning chose, its end chooses too, also
-    /// where the run has branched between them.
+    /// Returns a generator that yields the same values at every step of this fault. The fault's end
+    /// can thus repeat the choices of its start, even if the run has branched in between.
     pub fn choice(&self, name: &str) -> Rng {
         let began = self.world.env.faults.began_under(self.line);
         began.unwrap_or(self.world.env.draws).stream(name, self.key, 0)
     }
 
-    /// Tells the story that a fault of this kind is over for these hosts, where nothing else does.
+    /// Emits a timeline event that a fault of this kind has ended on `hosts`. Use it if no other
+    /// event shows the end.
     pub fn over(&mut self, kind: &'static str, hosts: &[usize]) {
         for host in hosts {
             self.world.env.outbox.push(*host, KernelEvent::FaultOver { kind });
         }
     }
 
-    /// Books effects of this act.
+    /// Adds `count` to the number of effects that this fault has had.
     pub fn effect(&mut self, count: u64) {
         self.world.env.faults.add_effects(self.line, count);
     }
 
-    /// Virtual time.
+    /// The current virtual time.
     pub fn now(&self) -> Time {
         self.world.now()
     }

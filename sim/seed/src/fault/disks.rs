@@ -1,6 +1,6 @@
-//! What faults may do to disks and the devices behind them.
-//! Each act is put under the plan's line that asked for it, and its end takes back that line's own and no
-//! other; the laws are `model::disk`, `model::files` and `model::share`.
+//! Fault actions on disks and their underlying devices. Each action is recorded under its plan
+//! entry, and ending a fault undoes only that entry's actions. The models are `model::disk`,
+//! `model::files` and `model::share`.
 
 use host::unit::Size;
 
@@ -12,39 +12,40 @@ pub use crate::model::latent::Shows;
 pub use crate::world::Trouble;
 
 impl Control<'_> {
-    /// The device that serves the host makes no progress. On a shared device all its hosts stall.
+    /// Stalls the host's disk device. If the device is shared, all of its hosts stall.
     pub fn stall_disk(&mut self, host: usize) {
         self.world.storage.device_mut(host).stall(&mut self.world.env, host, self.line);
     }
 
-    /// The device that serves the host works at a `factor`-th of its speed; where several say so, the
-    /// slowest counts.
+    /// Slows the host's disk device down by `factor`. If several faults overlap, the largest factor
+    /// applies.
     pub fn slow_disk(&mut self, host: usize, factor: u64) {
         self.world.storage.set_slowdown(&mut self.world.env, host, self.line, Some(factor));
     }
 
-    /// Undoes what this line did with `slow_disk`.
+    /// Undoes this fault's `slow_disk`.
     pub fn unslow_disk(&mut self, host: usize) {
         self.world.storage.set_slowdown(&mut self.world.env, host, self.line, None);
     }
 
-    /// The host's disk has room for so many more bytes and no more.
+    /// Fills the host's disk so that only `free` bytes remain.
     pub fn fill_disk(&mut self, host: usize, leaves: Size) {
         self.world.storage.disk_mut(host).fill(self.line, leaves);
     }
 
-    /// Undoes what this line did with `fill_disk`.
+    /// Undoes this fault's `fill_disk`.
     pub fn unfill_disk(&mut self, host: usize) {
         self.world.storage.disk_mut(host).unfill(self.line);
     }
 
-    /// It works again.
+    /// Undoes `stall_disk`.
     pub fn unstall_disk(&mut self, host: usize) {
         self.world.storage.unstall(&mut self.world.env, host);
     }
 
-    /// From now on this befalls the host's operations on files whose names begin with `under`. Where it
-    /// makes a host forget durable bytes, `[tolerates]` is asked; false if it spares the host.
+    /// Injects an I/O fault into the host's operations on files whose names start with `prefix`. A
+    /// fault that silently loses durable data needs room in the `[tolerates]` budget. Returns false
+    /// if that budget spares the host.
     pub fn io(&mut self, host: usize, under: &str, what: Trouble) -> bool {
         if what.forgets() && !self.admits(host, Budget::Forgets) {
             return false;
@@ -59,13 +60,14 @@ impl Control<'_> {
         true
     }
 
-    /// Undoes what this line did with `io`.
+    /// Undoes this fault's `io`.
     pub fn no_io(&mut self, host: usize) {
         self.world.storage.disk_mut(host).end_io_fault(self.line);
     }
 
-    /// Durable bytes of the host's files under a prefix go bad, in so many places; returns in how many,
-    /// none if `[tolerates]` spares the host or if it has nothing that may be hit.
+    /// Corrupts durable bytes at `places` locations in the host's files whose names start with
+    /// `prefix`. Returns the number of locations, or 0 if `[tolerates]` spares the host or no data
+    /// is eligible.
     pub fn damage(&mut self, host: usize, under: &str, places: u64, how: Damage) -> u64 {
         let sectors = self.world.storage.disk(host).corruptible(under, how.spares_end);
         if sectors.is_empty() || !self.admits(host, Budget::Damages) {
@@ -79,8 +81,8 @@ impl Control<'_> {
         places
     }
 
-    /// The host loses power and its disk with it: it comes back with an empty one. False if
-    /// `[tolerates]` spares the host. `unwipe` is the end.
+    /// Cuts the host's power and replaces its disk with an empty one. Returns false if
+    /// `[tolerates]` spares the host. End the fault with `unwipe`.
     pub fn wipe_disk(&mut self, host: usize) -> bool {
         if !self.admits(host, Budget::Forgets) {
             return false;
@@ -94,14 +96,15 @@ impl Control<'_> {
         true
     }
 
-    /// Starts the host that this line wiped.
+    /// Boots the host if this fault wiped it.
     pub fn unwipe(&mut self, host: usize) {
         if self.world.storage.disk_mut(host).end_wipe(self.line) {
             self.boot(host);
         }
     }
 
-    /// Keeps a copy of what is durable on the host's disk. False if `[tolerates]` spares the host.
+    /// Saves a copy of the durable contents of the host's disk. Returns false if `[tolerates]`
+    /// spares the host.
     pub fn copy_disk(&mut self, host: usize) -> bool {
         let admitted = self.admits(host, Budget::Forgets);
         if admitted {
@@ -110,7 +113,8 @@ impl Control<'_> {
         admitted
     }
 
-    /// The host loses power and comes back with the disk that this line copied, if it did.
+    /// Cuts the host's power and reboots it with the disk that this fault saved with `copy_disk`.
+    /// Does nothing if there is no copy.
     pub fn restore_disk(&mut self, host: usize) {
         if let Some(files) = self.world.storage.disk_mut(host).take_backup(self.line) {
             self.world.replace_disk(host, Some(files));
@@ -121,21 +125,21 @@ impl Control<'_> {
         }
     }
 
-    /// Whether `[tolerates]` has room for this host. That it was spared is written down: a fault that did
-    /// nothing has to say why.
+    /// Admits the host to a `[tolerates]` budget, or returns false if the budget is used up. A
+    /// spared host is recorded, so that the output can explain why the fault had no effect.
     fn admits(&mut self, host: usize, budget: Budget) -> bool {
         self.world.env.faults.admit(self.line, host, budget)
     }
 }
 
-/// How durable bytes go bad.
+/// How `Control::damage` corrupts durable bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Damage {
-    /// Reads fail; otherwise bits are changed.
+    /// If true, reads of the range fail. Otherwise bits are flipped.
     pub unreadable: bool,
-    /// Only what several later syncs of the same file have followed is hit: damage to the last bytes of a
-    /// log cannot be told from a torn end.
+    /// Restricts the damage to data that was followed by several later fsyncs of the same file.
+    /// Damage to the tail of a log cannot be distinguished from a torn write.
     pub spares_end: bool,
-    /// When it shows.
+    /// When the damage becomes visible to reads.
     pub shows: Shows,
 }

@@ -1,6 +1,7 @@
-//! What faults may do to hosts: their processes, tasks, cores, power and clocks.
-//! Whoever wants a host down or paused counts, and it is back when the last of them ends; what acts on
-//! clocks and cores is put under the plan's line and taken back under it.
+//! Fault actions on hosts: their processes, tasks, cores, power and clocks.
+//!
+//! If several faults keep a host down or paused, it recovers when the last of them ends. Actions on
+//! clocks and cores are recorded under their plan entry and undone under the same entry.
 
 use host::unit::Ratio;
 
@@ -9,101 +10,109 @@ use crate::Time;
 use crate::world::{Steal, Tearing};
 
 impl Control<'_> {
-    /// Undoes what this line did with `steal_cores`.
+    /// Undoes this fault's `steal_cores`.
     pub fn return_cores(&mut self, host: usize) {
         self.world.cpus.end_steal(&mut self.world.env, host, self.line);
     }
 
-    /// No task of the host's thread of that name has a turn; also after a boot.
+    /// Stalls the host's thread `name`, so that none of its tasks is polled. The stall persists
+    /// across reboots.
     pub fn stall_thread(&mut self, host: usize, name: &str) {
         self.world.cpus.stall_thread(host, self.line, name);
     }
 
-    /// Undoes what this line did with `stall_thread`.
+    /// Undoes this fault's `stall_thread`.
     pub fn unstall_thread(&mut self, host: usize) {
         self.world.cpus.unstall_thread(&mut self.world.env, host, self.line);
     }
 
-    /// The host's clocks run fast by so many parts per million beside their own drift; these add up.
+    /// Makes the host's clocks run fast by `ppm` parts per million, in addition to their normal
+    /// drift. Overlapping faults add up.
     pub fn drift_clock(&mut self, host: usize, ppm: i64) {
         self.world.clocks[host].drift(&mut self.world.env, self.line, ppm);
     }
 
-    /// Undoes what this line did with `drift_clock`.
+    /// Undoes this fault's `drift_clock`.
     pub fn undrift_clock(&mut self, host: usize) {
         self.world.clocks[host].undrift(&mut self.world.env, self.line);
     }
 
-    /// The host's wall clock jumps by so many nanoseconds.
+    /// Steps the host's wall clock by `ns` nanoseconds.
     pub fn step_clock(&mut self, host: usize, ns: i64) {
         self.world.clocks[host].step(self.line, ns);
     }
 
-    /// Its wall clock jumps back by what this line made it jump.
+    /// Steps the host's wall clock back by the amount that this fault stepped it.
     pub fn unstep_clock(&mut self, host: usize) {
         self.world.clocks[host].unstep(self.line);
     }
 
-    /// Its wall clock jumps by so many nanoseconds, or back if this line has made it jump.
+    /// Toggles a step of the host's wall clock: steps it by `ns` nanoseconds, or back if this fault
+    /// has already stepped it.
     pub fn strobe_clock(&mut self, host: usize, ns: i64) {
         self.world.clocks[host].strobe(self.line, ns);
     }
 
-    /// Both of its clocks stand still until every fault that wants them to has ended.
+    /// Stops the host's monotonic and wall clocks until every fault that stopped them has ended.
     pub fn stop_clock(&mut self, host: usize) {
         self.world.clocks[host].stop(&mut self.world.env, self.line);
     }
 
-    /// Undoes what this line did with `stop_clock`. What passed meanwhile the clocks never show.
+    /// Undoes this fault's `stop_clock`. The clocks never catch up on the time that they missed.
     pub fn unstop_clock(&mut self, host: usize) {
         self.world.clocks[host].unstop(&mut self.world.env, self.line);
     }
 
-    /// Its timers stand still until every fault that wants them to has ended, and its clocks go on: the
-    /// machine sleeps.
+    /// Stops the host's timers while its clocks keep running, as in a system suspend. The timers
+    /// resume when every fault that stopped them has ended.
     pub fn stop_timers(&mut self, host: usize) {
         self.world.clocks[host].suspend(&mut self.world.env, self.line);
     }
 
-    /// Undoes what this line did with `stop_timers`. Each timer then waits for what was left of it.
+    /// Undoes this fault's `stop_timers`. Each timer then waits for its remaining time.
     pub fn start_timers(&mut self, host: usize) {
         self.world.clocks[host].unsuspend(&mut self.world.env, self.line);
     }
 
-    /// Its clocks show multiples of so many nanoseconds, rounded down; the coarsest counts.
+    /// Rounds the host's clock readings down to multiples of `step_ns`. If several faults overlap,
+    /// the largest step applies.
     pub fn coarsen_clock(&mut self, host: usize, step_ns: Time) {
         self.world.clocks[host].coarsen(&mut self.world.env, self.line, step_ns);
     }
 
-    /// Undoes what this line did with `coarsen_clock`.
+    /// Undoes this fault's `coarsen_clock`.
     pub fn uncoarsen_clock(&mut self, host: usize) {
         self.world.clocks[host].uncoarsen(&mut self.world.env, self.line);
     }
 
-    /// Timers that the host sets ring late, by up to so many nanoseconds, each by its own draw.
+    /// Makes each new timer of the host fire late, by an independent random delay of up to `by_ns`.
     pub fn delay_timers(&mut self, host: usize, by_ns: Time) {
         self.world.clocks[host].delay_timers(self.line, by_ns);
     }
 
-    /// Undoes what this line did with `delay_timers`; timers that are set keep their lateness.
+    /// Undoes this fault's `delay_timers`. Timers that are already set keep their delay.
     pub fn undelay_timers(&mut self, host: usize) {
         self.world.clocks[host].undelay_timers(self.line);
     }
 
-    /// The process dies; the page cache lives. It stays down until every fault that wants it down has ended.
+    /// Kills the host's process. The page cache survives. The host stays down until every fault
+    /// that keeps it down has ended.
     pub fn crash(&mut self, host: usize) {
         self.world.env.hosts[host].keep_down(self.line);
         let ended = self.world.crash(host);
         self.effect(ended);
     }
 
-    /// The host loses power: unsynced bytes survive as the draw, or the replayed plan, says.
+    /// Cuts the host's power. How much unsynced data survives is sampled, or read from the replayed
+    /// plan.
     pub fn power_loss(&mut self, host: usize) {
         self.lose_power(host, None);
     }
 
-    /// The same, and of what survives each sector of `sector` bytes is torn out with these shares: as it
-    /// was before, or garbage. Effects are these sectors, and one for the loss itself.
+    /// Like `power_loss`, but also tears the surviving unsynced data in sectors of `sector` bytes.
+    /// A sector keeps its old contents with probability `missing`, or holds garbage with
+    /// probability `garbage`. Each torn sector counts as one effect, and so does the power loss
+    /// itself.
     pub fn torn_power_loss(&mut self, host: usize, sector: u64, missing: Ratio, garbage: Ratio) {
         let tearing = Tearing { sector, missing, garbage, key: self.key };
         self.lose_power(host, Some(tearing));
@@ -121,17 +130,18 @@ impl Control<'_> {
         self.effect(effects);
     }
 
-    /// This fault no longer keeps the host down: its node is started, unless another fault still does. One
-    /// that is still stopping is started when it has stopped. Nothing happens if this fault did not keep it
-    /// down.
+    /// Stops keeping the host down and starts its node, unless another fault still keeps it down. A
+    /// node that is still stopping is started once it has stopped. Does nothing if this fault was
+    /// not keeping the host down.
     pub fn boot(&mut self, host: usize) {
         if self.world.env.hosts[host].let_up(self.line) {
             self.world.boot(host);
         }
     }
 
-    /// One task of the host's node panics when it is polled next: one of that name, or of a name that is
-    /// drawn among those there are. The node is started again if that ends it. Returns the name.
+    /// Makes one task of the host's node panic at its next poll, and returns the task's name. The
+    /// task is sampled among those called `name`. If `name` is empty, a name is sampled first. The
+    /// node is restarted if the panic ends it.
     pub fn panic_task(&mut self, host: usize, name: &str) -> Option<&'static str> {
         let scheduler = &mut self.world.env.scheduler;
         let there = scheduler.tasks_of(host).map(|id| (scheduler.task(id).name(), id));
@@ -150,31 +160,33 @@ impl Control<'_> {
         Some(what)
     }
 
-    /// Tasks of the host that have not panicked over this fault yet will not do so any more.
+    /// Cancels this fault's `panic_task` for tasks of the host that have not panicked yet.
     pub fn spare_tasks(&mut self, host: usize) {
         self.world.env.scheduler.cancel_injected_panics(host, self.line);
     }
 
-    /// A share of the host's cores goes to somebody else, in quanta of so many nanoseconds.
+    /// Takes away the fraction `share` of the host's CPU time (steal time), in quanta of
+    /// `quantum_ns`.
     pub fn steal_cores(&mut self, host: usize, share: Ratio, quantum_ns: Time) {
         let steal = Steal { share, quantum_ns: quantum_ns.max(1), key: self.key };
         self.world.cpus.begin_steal(&mut self.world.env, host, self.line, steal);
     }
 
-    /// Asks the node to stop gracefully. Once it has ended it stays down until every fault that wants it
-    /// down has ended; `boot` is this one's end. A stop that ends by itself is an effect.
+    /// Requests a graceful stop of the node. Once stopped, it stays down until every fault that
+    /// keeps it down has ended. End this fault with `boot`. A stop that the node completes by
+    /// itself counts as an effect.
     pub fn stop(&mut self, host: usize) {
         self.world.env.hosts[host].keep_down(self.line);
         self.world.env.request_stop(host, self.line);
     }
 
-    /// The process no longer runs; connections and disk go on.
+    /// Pauses the host's process. Its connections and its disk keep working.
     pub fn pause(&mut self, host: usize) {
         self.world.env.hosts[host].add_pause();
         self.world.pause(host, self.line);
     }
 
-    /// It runs again, unless another fault still keeps it paused.
+    /// Resumes the host's process, unless another fault still keeps it paused.
     pub fn resume(&mut self, host: usize) {
         if self.world.env.hosts[host].remove_pause() {
             self.world.resume(host);

@@ -1,6 +1,5 @@
-//! What faults may do to links: the way frames take from one host to another.
-//! Each act is put under the plan's line that asked for it, and its end takes back that line's own and no
-//! other; the law is `model::link`.
+//! Fault actions on links, the directed paths between two hosts. Each action is recorded under its
+//! plan entry, and ending a fault undoes only that entry's actions. The model is `model::link`.
 
 use host::unit::{Rate, Ratio};
 
@@ -8,48 +7,51 @@ use super::control::Control;
 use crate::world::Slowdown;
 
 impl Control<'_> {
-    /// Frames from `from` no longer arrive at `to`. Cuts nest.
+    /// Partitions the link, so that messages from `from` no longer reach `to`. Partitions nest.
     pub fn cut(&mut self, from: usize, to: usize) {
         self.world.network.cut(&mut self.world.env, (from, to), self.line);
     }
 
-    /// Undoes one cut of this line, if it has one.
+    /// Undoes one of this fault's `cut` calls on the link, if there is one.
     pub fn heal(&mut self, from: usize, to: usize) {
         self.world.network.heal(&mut self.world.env, (from, to), self.line);
     }
 
-    /// What is sent from `from` to `to` is kept on the way, until the last line that says so lets go.
+    /// Holds messages from `from` to `to` in transit until every fault that holds the link has
+    /// released it.
     pub fn hold_link(&mut self, from: usize, to: usize) {
         self.world.network.hold(&mut self.world.env, (from, to), self.line);
     }
 
-    /// Undoes one `hold_link` of this line: what was kept goes on at once, in order.
+    /// Undoes one of this fault's `hold_link` calls. The held messages continue immediately, in
+    /// order.
     pub fn release_link(&mut self, from: usize, to: usize) {
         self.world.network.release(&mut self.world.env, (from, to), self.line);
     }
 
-    /// The connections that there are carry nothing from `from` to `to` any more; new ones do.
+    /// Blackholes the traffic from `from` to `to` on existing connections. New connections still
+    /// work.
     pub fn forget_connections(&mut self, from: usize, to: usize) {
         self.world.network.forget_connections(&mut self.world.env, (from, to), self.line);
     }
 
-    /// Undoes what this line did with `forget_connections`.
+    /// Undoes this fault's `forget_connections`.
     pub fn know_connections(&mut self, from: usize, to: usize) {
         self.world.network.remember_connections(&mut self.world.env, (from, to), self.line);
     }
 
-    /// Undoes what this line did with `slow_link`.
+    /// Undoes this fault's `slow_link`.
     pub fn unslow_link(&mut self, from: usize, to: usize) {
         self.world.network.unslow_link((from, to), self.line);
     }
 
-    /// Undoes what this line did with `lose_frames`.
+    /// Undoes this fault's `lose_frames`.
     pub fn keep_frames(&mut self, from: usize, to: usize) {
         self.world.network.end_loss((from, to), self.line);
     }
 
-    /// Breaks a share of the streams that `from` dialled to `to`: both ends see a reset at once, and what
-    /// was under way is gone.
+    /// Resets the fraction `share` of the stream connections that `from` opened to `to`. Both ends
+    /// see the reset immediately, and data in flight is lost.
     pub fn reset_connections(&mut self, from: usize, to: usize, share: Ratio) {
         self.world.network.reset_connections(
             &mut self.world.env,
@@ -60,18 +62,20 @@ impl Control<'_> {
         );
     }
 
-    /// The usual latency of a link (ns), without what faults add.
+    /// The median latency of a link in nanoseconds, excluding delays added by faults.
     pub fn usual_latency(&self, from: usize, to: usize) -> u64 {
         self.world.network.link((from, to)).law.latency.at(1 << 63)
     }
 
-    /// Frames from `from` to `to` take so much longer (ns), at no more than this bandwidth (zero: as it
-    /// is). Overlapping latencies add up, and the lowest bandwidth counts.
+    /// Adds `adds_ns` of latency to messages from `from` to `to` and caps the link at `bandwidth`
+    /// (zero leaves it unchanged). If several faults overlap, the latencies add up and the lowest
+    /// bandwidth applies.
     pub fn slow_link(&mut self, from: usize, to: usize, adds_ns: u64, bandwidth: Rate) {
         self.world.network.slow_link((from, to), self.line, Slowdown { adds_ns, bandwidth });
     }
 
-    /// Frames from `from` to `to` are lost with this share; where several say so, the highest counts.
+    /// Drops messages from `from` to `to` with probability `loss`. If several faults overlap, the
+    /// highest probability applies.
     pub fn lose_frames(&mut self, from: usize, to: usize, loss: Ratio) {
         self.world.network.begin_loss((from, to), self.line, loss, self.until);
     }

@@ -1,66 +1,70 @@
-//! A host's clocks as functions of virtual time: a monotonic one with an arbitrary origin that may
-//! run fast or slow, and a wall clock on the same oscillator that may be wrong and may step.
+//! A host's clocks as functions of virtual time. The monotonic clock has an arbitrary origin and
+//! may run fast or slow. The wall clock uses the same oscillator, and may also be offset or
+//! stepped.
 //!
-//! A change of drift is continuous: both clocks go on from where they stood, and the fraction of a
-//! nanosecond is carried over, so that a drift which is changed often does not lose time. Rounding
-//! is down in `mono` and up in its inverse: an alarm set by `true_time` never rings early on the
-//! host's own clock. A clock that is stopped lacks from then on what passed meanwhile.
+//! A change of drift is continuous: both clocks continue from their current reading. Fractions of a
+//! nanosecond are carried over, so frequent changes lose no time. `mono` rounds down and its
+//! inverse rounds up, so a timer set with `true_time` never fires early by the host's own clock. A
+//! stopped clock never catches up on the time that it missed.
 //!
-//! Timers go by the monotonic clock less what the machine has slept: its clocks go on in its sleep, as
-//! CLOCK_BOOTTIME does, and its timers do not.
+//! Timers use the monotonic clock minus the time spent suspended. During a suspend the clocks keep
+//! running, like `CLOCK_BOOTTIME`, but the timers do not.
 //!
-//! Left out on purpose: slewing by NTP, leap seconds, cores that disagree.
+//! Not modelled: NTP slewing, leap seconds, clock skew between cores.
 
 use host::{Mono, Wall};
 
 use super::{MILLION, Time};
 
-/// The oscillator may stand almost still or run a thousand times too fast, never back.
+/// The allowed drift in parts per million: from almost stopped to a thousand times too fast, but
+/// never backwards.
 const DRIFTS: std::ops::RangeInclusive<i64> = -999_999..=1_000_000_000;
 
 /// The clocks of one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostClock {
-    /// The wall clock's present error in nanoseconds, drift not counted.
+    /// The wall clock's current error in nanoseconds, excluding drift.
     offset: i64,
     drift_ppm: i64,
-    /// What the monotonic clock shows at virtual time zero.
+    /// The monotonic clock's reading at virtual time zero.
     mono_origin: u64,
-    /// What a right wall clock shows at virtual time zero.
+    /// A correct wall clock's reading at virtual time zero.
     wall_base: u64,
-    /// Since the last change of drift: virtual time, the clock, and millionths of a nanosecond.
+    /// The virtual time of the last change of drift. `mono` and `fraction` (in millionths of a
+    /// nanosecond) are the monotonic clock's reading at that time.
     since: Time,
     mono: u64,
     fraction: u64,
-    /// The oscillator stands still.
+    /// Whether the oscillator is stopped.
     stopped: bool,
-    /// How much of the monotonic clock's time the machine had slept before it last fell asleep, and where
-    /// that clock was then if it still sleeps.
+    /// The total monotonic time spent in completed suspends. `suspended_at` is the monotonic
+    /// reading at the start of the current suspend, if any.
     slept: u64,
     asleep: Option<u64>,
 }
 
 impl HostClock {
-    /// Clocks that run true, the wall clock `offset` nanoseconds ahead.
+    /// Creates clocks without drift, with the wall clock `offset` nanoseconds ahead.
     pub fn new(mono_origin: u64, wall_base: u64, offset: i64) -> HostClock {
         let mono = mono_origin;
         HostClock { offset, mono_origin, wall_base, mono, ..HostClock::default() }
     }
 
-    /// The monotonic clock.
+    /// The monotonic clock's reading at `now`.
     pub fn mono(&self, now: Time) -> Mono {
         Mono(self.read(now).0)
     }
 
-    /// The wall clock; never before 1970.
+    /// The wall clock's reading at `now`, never before 1970.
     pub fn wall(&self, now: Time) -> Wall {
         let right = u128::from(self.wall_base) + u128::from(self.read(now).0 - self.mono_origin);
         let shown = right as i128 + i128::from(self.offset);
         Wall(u64::try_from(shown.max(0)).unwrap_or(u64::MAX))
     }
 
-    /// The first virtual time at which the monotonic clock shows `mono` or more; for what it showed
-    /// before the last change of drift, the time of that change. A clock that stands still shows nothing new.
+    /// Returns the first virtual time at which the monotonic clock reads at least `mono`. For a
+    /// reading before the last change of drift, returns the time of that change. For a reading that
+    /// a stopped clock has not reached, returns `Time::MAX`.
     pub fn true_time(&self, mono: Mono) -> Time {
         if mono == Mono::NEVER {
             return Time::MAX;
@@ -79,50 +83,49 @@ impl HostClock {
         self.drift_ppm
     }
 
-    /// From `now` on the clocks run fast by that much. Alarms that wait by `true_time` must be
-    /// reckoned anew.
+    /// Sets the drift from `now` on. Deadlines obtained from `true_time` must be recomputed.
     pub fn set_drift(&mut self, now: Time, ppm: i64) {
         (self.mono, self.fraction) = self.read(now);
         self.since = now;
         self.drift_ppm = ppm.clamp(*DRIFTS.start(), *DRIFTS.end());
     }
 
-    /// Both clocks stand still from `now` on. Alarms that wait by `true_time` must be reckoned anew.
+    /// Stops both clocks at `now`. Deadlines obtained from `true_time` must be recomputed.
     pub fn stop(&mut self, now: Time) {
         (self.mono, self.fraction) = self.read(now);
         (self.since, self.stopped) = (now, true);
     }
 
-    /// They go on from where they stood. Alarms must be reckoned anew.
+    /// Restarts stopped clocks from their last reading. Timer deadlines must be recomputed.
     pub fn go_on(&mut self, now: Time) {
         if std::mem::replace(&mut self.stopped, false) {
             self.since = now;
         }
     }
 
-    /// The machine falls asleep. Alarms must be reckoned anew.
+    /// Suspends the host. Timer deadlines must be recomputed.
     pub fn fall_asleep(&mut self, now: Time) {
         let mono = self.read(now).0;
         self.asleep.get_or_insert(mono);
     }
 
-    /// It wakes. Alarms must be reckoned anew.
+    /// Resumes the host from a suspend. Timer deadlines must be recomputed.
     pub fn wake(&mut self, now: Time) {
         self.slept = self.slept(now);
         self.asleep = None;
     }
 
-    /// How much of the monotonic clock's time the machine has slept, in nanoseconds.
+    /// The total monotonic time that the host has spent suspended, in nanoseconds.
     pub fn slept(&self, now: Time) -> u64 {
         self.slept + self.asleep.map_or(0, |since| self.read(now).0 - since)
     }
 
-    /// Whether it sleeps.
+    /// Whether the host is suspended.
     pub fn is_asleep(&self) -> bool {
         self.asleep.is_some()
     }
 
-    /// The wall clock jumps by `delta` nanoseconds.
+    /// Steps the wall clock by `delta` nanoseconds.
     pub fn step_wall(&mut self, delta: i64) {
         self.offset = self.offset.saturating_add(delta);
     }
@@ -131,12 +134,12 @@ impl HostClock {
         u128::from(MILLION.saturating_add_signed(self.drift_ppm))
     }
 
-    /// The monotonic clock and its fraction in millionths. A time before the last change of drift
-    /// reads as that change.
+    /// Returns the monotonic clock's reading as nanoseconds and millionths of a nanosecond. A time
+    /// before the last change of drift is treated as the time of that change.
     fn read(&self, now: Time) -> (u64, u64) {
         let past = if self.stopped { 0 } else { u128::from(now.saturating_sub(self.since)) };
         let parts = past * self.rate() + u128::from(self.fraction);
-        // For the first five hours 64 bits do, which need no division.
+        // For the first five hours the value fits in 64 bits, which avoids a 128-bit division.
         if let Ok(parts) = u64::try_from(parts) {
             return (self.mono.saturating_add(parts / MILLION), parts % MILLION);
         }

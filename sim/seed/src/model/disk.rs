@@ -1,15 +1,16 @@
-//! What disk operations cost in time, and a host's page cache as far as time needs it.
+//! The time cost of disk operations, and the parts of a host's page cache that affect timing.
 //!
-//! A write costs a copy into the page cache and dirties it; the device sees it later, when a sync,
-//! the age of the oldest dirty byte or the amount of dirty bytes asks for it. A writer is throttled
-//! while the cache is over its dirty limit, and write-back begins at half of it. A sync costs one
-//! operation, the file's dirty bytes and one flush with a tail. The device itself is a
-//! `share::Share`, where these demands queue; what the bytes are and which of them survive is
-//! `files`.
+//! A write costs a copy into the page cache and dirties it. The data reaches the device later,
+//! triggered by an fsync, by the age of the oldest dirty byte or by the amount of dirty data.
+//! Writers are throttled while the cache is over its dirty limit, and write-back starts at half of
+//! that limit. An fsync costs one device operation, the transfer of the file's dirty bytes and one
+//! flush with a sampled tail latency. These demands queue at the device, which is modelled in
+//! `share`. File contents and their durability are modelled in `files`.
 //!
-//! Left out on purpose: head movement and locality, journal commits of the file system, eviction
-//! (whatever was read or written once counts as cached if the kernel says so), the rhythm of Linux's
-//! flusher, which looks for old bytes every 5 s, and the way it slows writers before the limit.
+//! Not modelled: seeks and locality, file system journal commits, eviction (data that was read or
+//! written once counts as cached if the caller passes it as such), the 5 s period of Linux's
+//! flusher, and Linux's gradual throttling of writers below the limit.
+//!
 //! Source: Linux page write-back (`dirty_ratio`, `dirty_background_ratio`,
 //! `dirty_expire_centisecs`).
 
@@ -20,12 +21,12 @@ use host::unit::{Quantiles, Rate, Size};
 use super::files::FileNo;
 use super::{Time, transfer_ns};
 
-/// What a host's disk and page cache cost.
+/// The performance parameters of a host's disk and page cache.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiskLaw {
-    /// The device's speed of writing; zero is unlimited, as for every rate here.
+    /// The device's write bandwidth. Zero is unlimited, as for every rate here.
     pub write_bandwidth: Rate,
-    /// The device's speed of reading.
+    /// The device's read bandwidth.
     pub read_bandwidth: Rate,
     /// Fixed cost of a device operation.
     pub op_ns: u64,
@@ -35,7 +36,7 @@ pub struct DiskLaw {
     pub cache_op_ns: u64,
     /// How long the device takes to flush its own cache.
     pub sync: Quantiles,
-    /// Writers wait while more bytes than this are dirty; zero is no limit.
+    /// Writers block while more than this many bytes are dirty. Zero means no limit.
     pub dirty_limit: Size,
     /// Dirty bytes of this age are written back.
     pub writeback_after_ns: u64,
@@ -52,7 +53,7 @@ impl DiskLaw {
         self.op_ns.saturating_add(transfer_ns(bytes, self.write_bandwidth))
     }
 
-    /// Time to read: on the host if cached, on the device otherwise.
+    /// Time to read `bytes`: host time if they are cached, device time otherwise.
     pub fn read_cost(&self, bytes: u64, cached: bool) -> u64 {
         if cached {
             return self.write_cost(bytes);
@@ -60,7 +61,8 @@ impl DiskLaw {
         self.op_ns.saturating_add(transfer_ns(bytes, self.read_bandwidth))
     }
 
-    /// Device time of a sync of a file with that many dirty bytes.
+    /// Device time to fsync a file with `file_dirty_bytes` dirty bytes. `sample` selects the flush
+    /// latency.
     pub fn sync_demand(&self, file_dirty_bytes: u64, draw: u64) -> u64 {
         self.device_write_demand(file_dirty_bytes).saturating_add(self.sync.at(draw))
     }
@@ -69,31 +71,31 @@ impl DiskLaw {
 #[derive(Debug, Default)]
 struct Dirt {
     dirty: u64,
-    /// On its way to the device.
+    /// Bytes that are being written to the device.
     flying: u64,
     oldest: Time,
 }
 
-/// A host's dirty bytes: written to the cache and not yet to the device.
+/// Tracks a host's dirty bytes: those written to the page cache but not yet to the device.
 #[derive(Debug, Default)]
 pub struct Cache {
     limit: u64,
     after_ns: u64,
     files: BTreeMap<FileNo, Dirt>,
-    /// Files with dirty bytes by the age of their oldest.
+    /// The files with dirty bytes, ordered by when their oldest dirty byte was written.
     ages: BTreeSet<(Time, FileNo)>,
     total: u64,
     flying: u64,
 }
 
 impl Cache {
-    /// A clean cache.
+    /// Creates a cache with no dirty bytes.
     pub fn new(law: &DiskLaw) -> Cache {
         let limit = if law.dirty_limit.0 == 0 { u64::MAX } else { law.dirty_limit.0 };
         Cache { limit, after_ns: law.writeback_after_ns, ..Cache::default() }
     }
 
-    /// Bytes were written to the cache.
+    /// Records a write of `bytes` to the cache.
     pub fn wrote(&mut self, now: Time, file: FileNo, bytes: u64) {
         if bytes == 0 {
             return;
@@ -107,7 +109,8 @@ impl Cache {
         self.total += bytes;
     }
 
-    /// Hands all dirty bytes of a file to the device, for a sync or a write-back; `landed` follows.
+    /// Marks all dirty bytes of a file as in flight, for an fsync or a write-back, and returns
+    /// their number. Call `landed` when the device has written them.
     pub fn take(&mut self, file: FileNo) -> u64 {
         let Some(dirt) = self.files.get_mut(&file) else { return 0 };
         let bytes = std::mem::take(&mut dirt.dirty);
@@ -119,7 +122,8 @@ impl Cache {
         bytes
     }
 
-    /// Bytes that were taken are on the device; more than were taken count as all of them.
+    /// Records that `bytes` in-flight bytes have reached the device. A larger number than is in
+    /// flight is clamped.
     pub fn landed(&mut self, file: FileNo, bytes: u64) {
         let Some(dirt) = self.files.get_mut(&file) else { return };
         let bytes = bytes.min(dirt.flying);
@@ -131,7 +135,7 @@ impl Cache {
         }
     }
 
-    /// The file is gone, and its dirty bytes with it.
+    /// Discards the dirty bytes of a file that no longer exists.
     pub fn forget(&mut self, file: FileNo) {
         let Some(dirt) = self.files.remove(&file) else { return };
         self.ages.remove(&(dirt.oldest, file));
@@ -139,50 +143,51 @@ impl Cache {
         self.total -= dirt.dirty + dirt.flying;
     }
 
-    /// The host lost its power.
+    /// Discards all dirty bytes, as a power loss does.
     pub fn clear(&mut self) {
         *self = Cache { limit: self.limit, after_ns: self.after_ns, ..Cache::default() };
     }
 
-    /// Dirty bytes of a file that no sync or write-back has taken yet.
+    /// The dirty bytes of a file that are not yet in flight.
     pub fn dirty(&self, file: FileNo) -> u64 {
         self.files.get(&file).map_or(0, |dirt| dirt.dirty)
     }
 
-    /// Bytes of a file on their way to the device; a sync is not complete before they are.
+    /// The bytes of a file that are in flight to the device. An fsync must wait for them.
     pub fn flying(&self, file: FileNo) -> u64 {
         self.files.get(&file).map_or(0, |dirt| dirt.flying)
     }
 
-    /// Bytes that are not on the device, those on their way included.
+    /// All bytes that are not on the device yet, including those in flight.
     pub fn total(&self) -> u64 {
         self.total
     }
 
-    /// When the oldest byte that nobody has taken was written.
+    /// When the oldest dirty byte that is not in flight was written.
     pub fn oldest(&self) -> Option<Time> {
         self.ages.first().map(|age| age.0)
     }
 
-    /// The bytes over the limit, while writers have to wait.
+    /// The number of bytes over the dirty limit, or `None` if writers need not block.
     pub fn throttle(&self) -> Option<u64> {
         self.total.checked_sub(self.limit).filter(|over| *over > 0)
     }
 
-    /// The file to write back now: the oldest, if it is old enough or if half the limit is dirty.
+    /// Returns the file to write back now: the one with the oldest dirty byte, if that byte has
+    /// expired or the cache is over half of its dirty limit.
     pub fn writeback_due(&self, now: Time) -> Option<FileNo> {
         let (oldest, file) = *self.ages.first()?;
         let old = oldest.saturating_add(self.after_ns) <= now;
         (old || self.pressed()).then_some(file)
     }
 
-    /// When `writeback_due` will next have a file, if nothing is written until then.
+    /// When `writeback_due` will next return a file, assuming no further writes.
     pub fn writeback_next(&self, now: Time) -> Option<Time> {
         let oldest = self.oldest()?;
         Some(if self.pressed() { now } else { oldest.saturating_add(self.after_ns).max(now) })
     }
 
-    /// What nobody has taken yet is over half the limit.
+    /// Whether the dirty bytes that are not in flight exceed half of the limit.
     fn pressed(&self) -> bool {
         self.total - self.flying > self.limit / 2
     }

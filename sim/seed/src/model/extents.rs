@@ -1,8 +1,8 @@
-//! A file's bytes as extents: shared slices by offset, holes between them.
+//! A file's contents as extents: shared slices keyed by offset, with holes between them.
 //!
-//! What is written stays the slice it was, however it arrived; an overwrite cuts its neighbours by
-//! slicing and hands the replaced parts back, which is what the undo log of `inode` keeps.
-//! Appending is one insert at the right edge. Holes read as zeroes from one static block.
+//! Written slices are stored as they are, without copying. An overwrite trims its neighbours by
+//! slicing and returns the replaced parts, which `inode` keeps in its undo log. An append is one
+//! insert at the end. Holes read as zeroes from one static block.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use host::Chunks;
 
 static ZEROES: [u8; 64 * 1024] = [0; 64 * 1024];
 
-/// Extents that were cut out, by offset.
+/// A list of extents outside a file, as (offset, bytes).
 pub(crate) type Cuttings = Vec<(u64, Bytes)>;
 
 /// Non-overlapping, non-empty slices by their offset.
@@ -26,12 +26,12 @@ fn end_of(at: u64, part: &Bytes) -> u64 {
 }
 
 impl Extents {
-    /// Bytes held, holes not counted.
+    /// The number of stored bytes, excluding holes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Puts a slice where nothing is.
+    /// Inserts a slice at `at`. The range must be empty.
     pub fn put(&mut self, at: u64, part: Bytes) {
         if !part.is_empty() {
             self.bytes += part.len() as u64;
@@ -39,14 +39,14 @@ impl Extents {
         }
     }
 
-    /// Puts back what `cut` returned, where nothing is.
+    /// Inserts extents, such as those that `remove_range` returned. Their ranges must be empty.
     pub fn put_all(&mut self, cuttings: Cuttings) {
         for (at, part) in cuttings {
             self.put(at, part);
         }
     }
 
-    /// Puts all slices of a rope where nothing is.
+    /// Inserts all slices of a rope, starting at `at`. The range must be empty.
     pub fn put_rope(&mut self, mut at: u64, rope: &Chunks) {
         for part in rope.parts() {
             self.put(at, part.clone());
@@ -68,12 +68,12 @@ impl Extents {
         cut
     }
 
-    /// Bytes held in `from..to`.
+    /// The number of stored bytes in `from..to`.
     pub fn covered(&self, from: u64, to: u64) -> u64 {
         self.pieces(from, to).map(|(_, piece)| piece.len() as u64).sum()
     }
 
-    /// The slices in `from..to`, cut to it.
+    /// The slices that overlap `from..to`, trimmed to that range.
     pub fn pieces(&self, from: u64, to: u64) -> impl Iterator<Item = (u64, Bytes)> + '_ {
         let start = self.map.range(..=from).next_back().map_or(from, |(at, _)| *at);
         self.map.range(start..to.max(start)).filter_map(move |(&at, part)| {
@@ -83,7 +83,7 @@ impl Extents {
         })
     }
 
-    /// The bytes `from..to`, holes as zeroes.
+    /// Reads the bytes `from..to`, with holes as zeroes.
     pub fn read(&self, from: u64, to: u64) -> Chunks {
         let mut out = Chunks::new();
         let mut at = from;
@@ -96,7 +96,7 @@ impl Extents {
         out
     }
 
-    /// Makes `at` a border between extents.
+    /// Splits the extent that spans `at`, if there is one.
     fn split(&mut self, at: u64) {
         let Some((&start, part)) = self.map.range_mut(..at).next_back() else { return };
         if end_of(start, part) > at {
@@ -114,7 +114,7 @@ fn push_zeroes(out: &mut Chunks, mut count: u64) {
     }
 }
 
-/// Bytes in cuttings.
+/// The total number of bytes in a list of extents.
 pub(crate) fn size_of(cuttings: &Cuttings) -> u64 {
     cuttings.iter().map(|(_, part)| part.len() as u64).sum()
 }

@@ -1,18 +1,21 @@
-//! One host's file system: what is in its files, and what of it survives.
+//! One host's file system: the contents of its files, and what survives a crash or a power loss.
 //!
-//! A process that dies leaves the page cache: everything written is still there. A power loss takes
-//! what was not synced: of each file, a prefix of the unsynced changes survives (see `inode`); of
-//! the directory, a prefix of the unsynced creates, renames and removes; a file without a surviving
-//! name is gone. Data and directory are independent, so a synced file may have lost its name and a
-//! name may point to an empty file. How much survives is drawn, or replayed from a record.
+//! The page cache survives a process crash, so no writes are lost. A power loss drops what was not
+//! fsynced. For each file, a prefix of its unsynced changes survives (see `inode`). For the
+//! directory, a prefix of the unsynced creates, renames and unlinks survives, and a file left
+//! without a name is gone. Data and directory are independent: an fsynced file may lose its name,
+//! and a name may point to an empty file. How much survives is sampled, or replayed from a record.
 //!
-//! The name space is flat: a path is a name that may contain slashes, and there are no directories
-//! to create. Left out: permissions, links, times, and an order of writes that is not that of the
-//! calls, but for sectors that a fault tears (`harm` is what faults do here). Source: the
-//! persistence models of ALICE (OSDI 2014) and dm-log-writes; POSIX for the names.
+//! The namespace is flat: a path is a name that may contain slashes, and there are no directories
+//! to create.
 //!
-//! Whoever writes without ever syncing makes the undo log grow; the kernel bounds it by a mark that
-//! it ends when the write-back of that file has landed.
+//! Writing without ever calling fsync makes the undo log grow. The simulator bounds it by taking a
+//! [`SyncMark`] for each write-back of the file and ending it when the write-back completes.
+//!
+//! Not modelled: permissions, links, timestamps, and reordering of writes, except for sectors that
+//! a fault tears (see `faults`).
+//!
+//! Source: the persistence models of ALICE (OSDI 2014) and dm-log-writes, and POSIX for names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -34,48 +37,50 @@ use entry::Entry;
 pub use entry::FileNo;
 pub use toll::Toll;
 
-/// A sync in progress: a point in the changes of a file, or of the directory.
+/// An fsync in progress: the position, in the changes of a file or of the directory, up to which it
+/// makes them durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncMark {
-    /// `None` is the directory.
+    /// The file being fsynced, or `None` for the directory.
     file: Option<FileNo>,
     mark: u64,
 }
 
-/// What a power loss left of one file's unsynced changes. An empty path is the directory, and its
-/// numbers are operations instead of bytes.
+/// How much of one file's unsynced data survived a power loss. An empty path stands for the
+/// directory, and the counts are then operations instead of bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Survivor {
-    /// The file, by the name under which it survives.
+    /// The file's name after the power loss.
     pub path: String,
-    /// Bytes that were not durable; a change of length counts as one.
+    /// The number of bytes that were not durable. A change of length counts as one byte.
     pub dirty_bytes: u64,
-    /// How many of them, from the oldest on, survive.
+    /// How many of the dirty bytes survived, oldest first.
     pub kept_bytes: u64,
 }
 
-/// What became of each sector of a file, by its name and number, that was on its way when the power
-/// failed.
+/// A callback that decides the outcome of a sector that was in flight at a power loss, given its
+/// file's name and its sector number.
 pub type Fates<'a> = dyn FnMut(&str, u64) -> Sector + 'a;
 
 /// The files of one host.
 #[derive(Clone, Debug, Default)]
 pub struct Files {
     capacity: u64,
-    /// Less than the capacity while others fill the disk.
+    /// A limit below `capacity`, set while a fault fills the disk.
     limit: Option<u64>,
     used: u64,
     inodes: BTreeMap<FileNo, Inode>,
     names: BTreeMap<String, FileNo>,
     journal: Vec<Entry>,
-    /// The number of the journal's first operation.
+    /// The sequence number of the journal's first operation.
     journal_first: u64,
-    /// Up to where syncs of the directory that lied have promised.
+    /// The journal position up to which directory fsyncs have falsely reported success.
     journal_promised: u64,
     next_file: FileNo,
-    /// What came out of the files since somebody asked.
+    /// The damage that has become visible since the last `take_toll`.
     toll: Toll,
-    /// Some range of some file cannot be read, or reads as something else than was promised.
+    /// Whether any file has a range that is unreadable or differs from what was acknowledged as
+    /// durable.
     spoiled: bool,
 }
 
@@ -84,12 +89,12 @@ fn error<T>(kind: ErrorKind, what: String) -> io::Result<T> {
 }
 
 impl Files {
-    /// An empty disk.
+    /// Creates an empty file system.
     pub fn new(capacity: Size) -> Files {
         Files { capacity: capacity.0, next_file: 1, ..Files::default() }
     }
 
-    /// Opens a file; `close` once for each time.
+    /// Opens a file. Each call needs a matching `close`.
     pub fn open(&mut self, path: &str, mode: OpenMode) -> io::Result<FileNo> {
         if path.is_empty() {
             return error(ErrorKind::InvalidInput, "a file needs a name".into());
@@ -107,15 +112,15 @@ impl Files {
         Ok(file)
     }
 
-    /// Appends, sharing the slices, and returns the offset at which they begin.
+    /// Appends `data` without copying it, and returns the offset at which it begins.
     pub fn append(&mut self, file: FileNo, data: Chunks) -> io::Result<u64> {
         let at = self.inode_mut(file)?.len();
         self.write_at(file, &[(at, data)])?;
         Ok(at)
     }
 
-    /// Writes all extents or, without space for them, none. Each is a change of its own to a power
-    /// loss.
+    /// Writes all extents, or none if there is not enough space. A power loss treats each extent as
+    /// a separate change.
     pub fn write_at(&mut self, file: FileNo, extents: &[(u64, Chunks)]) -> io::Result<()> {
         self.check_space(file, extents)?;
         self.change(file, |inode| {
@@ -125,7 +130,8 @@ impl Files {
         })
     }
 
-    /// Reads, short at the end of the file; holes are zeroes. Empty if there is no such file.
+    /// Reads up to `len` bytes, fewer at the end of the file. Holes read as zeroes. Returns nothing
+    /// if the file does not exist.
     pub fn read_at(&self, file: FileNo, offset: u64, len: u64) -> Chunks {
         self.inodes.get(&file).map_or_else(Chunks::new, |inode| inode.read(offset, len))
     }
@@ -135,12 +141,12 @@ impl Files {
         self.inodes.get(&file).map_or(0, Inode::len)
     }
 
-    /// Cuts a file, or extends it by a hole.
+    /// Truncates a file, or extends it with a hole.
     pub fn truncate(&mut self, file: FileNo, len: u64) -> io::Result<()> {
         self.change(file, |inode| inode.truncate(len))
     }
 
-    /// Takes a file's name away; the file goes when it is closed.
+    /// Unlinks a file. The file is deleted once it is no longer open.
     pub fn remove(&mut self, path: &str) -> io::Result<()> {
         let Some(file) = self.names.remove(path) else {
             return error(ErrorKind::NotFound, missing(path));
@@ -150,23 +156,24 @@ impl Files {
         Ok(())
     }
 
-    /// The names that start so, sorted.
+    /// Returns the file names that start with `prefix`, sorted.
     pub fn list(&self, prefix: &str) -> Vec<String> {
         let from = self.names.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         from.map(|(name, _)| name).take_while(|n| n.starts_with(prefix)).cloned().collect()
     }
 
-    /// A sync of a file begins: it covers what has been written so far.
+    /// Starts an fsync of a file, which covers everything written so far.
     pub fn sync_begin(&self, file: FileNo) -> SyncMark {
         SyncMark { file: Some(file), mark: self.inodes.get(&file).map_or(0, Inode::mark) }
     }
 
-    /// A sync of the directory begins.
+    /// Starts an fsync of the directory.
     pub fn sync_dir_begin(&self) -> SyncMark {
         SyncMark { file: None, mark: self.journal_first + self.journal.len() as u64 }
     }
 
-    /// A sync ends: what it covers is durable, unless a power loss came first.
+    /// Completes an fsync. The changes that it covers become durable, unless a power loss came
+    /// first.
     pub fn sync_end(&mut self, mark: SyncMark) {
         match mark.file {
             Some(file) => {
@@ -188,13 +195,13 @@ impl Files {
         }
     }
 
-    /// Makes all names durable at once.
+    /// Makes all directory entries durable immediately.
     pub fn sync_dir(&mut self) {
         self.sync_end(self.sync_dir_begin());
     }
 
-    /// How much of a file, from its beginning, every power loss would leave as it is; zero if its
-    /// name is not durable.
+    /// The length of the prefix of a file that any power loss would leave unchanged. Zero if the
+    /// file's name is not durable.
     pub fn durable_len(&self, path: &str) -> u64 {
         let promised = self.journal_promised.saturating_sub(self.journal_first) as usize;
         if self.journal.iter().skip(promised).any(|entry| entry.touches(path)) {
@@ -203,22 +210,23 @@ impl Files {
         self.names.get(path).map_or(0, |file| self.inodes[file].durable_len())
     }
 
-    /// Bytes of a file that are not durable; a change of length counts as one.
+    /// The number of bytes of a file that are not durable. A change of length counts as one byte.
     pub fn dirty(&self, file: FileNo) -> u64 {
         self.inodes.get(&file).map_or(0, Inode::dirty)
     }
 
-    /// The present name of a file.
+    /// The current name of a file.
     pub fn name(&self, file: FileNo) -> Option<&str> {
         self.names.iter().find(|(_, f)| **f == file).map(|(name, _)| name.as_str())
     }
 
-    /// The file of that name.
+    /// Looks up a file by name.
     pub fn find(&self, path: &str) -> Option<FileNo> {
         self.names.get(path).copied()
     }
 
-    /// Bytes in memory, those included that only a power loss could bring back.
+    /// The bytes that the files hold in memory, including old contents that only a power loss could
+    /// restore.
     pub fn bytes(&self) -> u64 {
         self.inodes.values().map(Inode::held).sum()
     }
@@ -228,18 +236,18 @@ impl Files {
         self.capacity.min(self.limit.unwrap_or(u64::MAX)).saturating_sub(self.used)
     }
 
-    /// Bytes that the files take.
+    /// The disk space that the files use, in bytes.
     pub fn used(&self) -> u64 {
         self.used
     }
 
-    /// Until this is taken back, the files may not take more than so many bytes. What is there already
-    /// stays, and what is removed makes room.
+    /// Limits the space that files may use to `limit` bytes, or removes the limit. Existing data
+    /// stays, and removing data frees space.
     pub fn set_limit(&mut self, limit: Option<u64>) {
         self.limit = limit;
     }
 
-    /// Undoes one `open`; a file without a name vanishes with the last.
+    /// Closes one handle from `open`. An unlinked file is deleted when its last handle is closed.
     pub fn close(&mut self, file: FileNo) {
         let Some(inode) = self.inodes.get_mut(&file) else { return };
         let was_live = inode.live();
@@ -247,7 +255,7 @@ impl Files {
         self.after_detach(file, was_live);
     }
 
-    /// The process dies: its files are closed, and all that it wrote is still there.
+    /// Applies a process crash: all files are closed, and no writes are lost.
     pub fn crash(&mut self) {
         self.close_all();
         self.emerge(Shows::Restart);
@@ -260,9 +268,9 @@ impl Files {
         }
     }
 
-    /// The power is lost. `draw(what, n)` says how much of the unsynced part survives, from 0 to
-    /// `n`: for the directory (`what` is empty) in operations, for a file in bytes. With `tear`, the
-    /// size of a sector and what became of each, sectors are torn out of that.
+    /// Applies a power loss. `sample(path, n)` returns how much of the unsynced part survives, from
+    /// 0 to `n`: in operations for the directory (`path` is empty), and in bytes for a file. If
+    /// `tear` gives a sector size and each sector's outcome, the surviving data is also torn.
     pub fn power_loss(
         &mut self,
         draw: &mut impl FnMut(&str, u64) -> u64,
@@ -282,7 +290,7 @@ impl Files {
                 dirty_bytes: entries,
                 kept_bytes: kept,
             });
-            // Who has lost its name has lost its bytes too.
+            // A file that has lost its name has lost its data too.
             let named: BTreeSet<FileNo> = self.names.values().copied().collect();
             let nameless = before.into_iter().filter(|(file, ..)| !named.contains(file));
             survivors.extend(nameless.map(|(_, path, dirty_bytes)| Survivor {
@@ -294,7 +302,7 @@ impl Files {
         self.close_all();
         self.sweep();
         for (path, file) in &self.names {
-            let inode = self.inodes.get_mut(file).expect("a name has a file");
+            let inode = self.inodes.get_mut(file).expect("every directory entry has an inode");
             let dirty_bytes = inode.dirty();
             if dirty_bytes > 0 {
                 let believed = inode.believed();
@@ -317,7 +325,7 @@ impl Files {
         survivors
     }
 
-    /// Files with a name and bytes that are not durable.
+    /// Returns the named files that have unsynced bytes, as (file, name, dirty bytes).
     fn unsynced(&self) -> Vec<(FileNo, String, u64)> {
         let dirty = |(path, file): (&String, &FileNo)| {
             Some((*file, path.clone(), self.inodes.get(file)?.dirty())).filter(|(.., n)| *n > 0)
@@ -325,8 +333,8 @@ impl Files {
         self.names.iter().filter_map(dirty).collect()
     }
 
-    /// The power is lost with a recorded outcome. What the record does not name loses all that was
-    /// not durable, and what it keeps of something smaller is all of it.
+    /// Applies a power loss with a recorded outcome. A file that is not in the record loses all of
+    /// its unsynced data. A file that has fewer unsynced bytes than the record keeps loses nothing.
     pub fn power_loss_exact(
         &mut self,
         record: &[Survivor],
@@ -353,7 +361,7 @@ impl Files {
         }
     }
 
-    /// Changes contents and keeps the sum of used bytes.
+    /// Applies a change to a file's contents and updates the count of used bytes.
     fn change(&mut self, file: FileNo, change: impl FnOnce(&mut Inode)) -> io::Result<()> {
         let inode = self.inode_mut(file)?;
         let before = inode.stored();
@@ -373,7 +381,8 @@ impl Files {
         if extents.iter().any(|(at, rope)| at.checked_add(rope.len()).is_none()) {
             return error(ErrorKind::InvalidInput, "a write beyond the largest offset".into());
         }
-        // What overwrites needs no space; only looked at where it decides.
+        // Overwrites need no new space. The exact growth is computed only if the upper bound does
+        // not fit.
         if most > left {
             let growth: u64 = extents.iter().map(|(at, r)| inode.growth(*at, r.len())).sum();
             if growth > left {
@@ -384,13 +393,13 @@ impl Files {
     }
 
     fn unname(&mut self, file: FileNo) {
-        let inode = self.inodes.get_mut(&file).expect("a name has a file");
+        let inode = self.inodes.get_mut(&file).expect("every directory entry has an inode");
         let was_live = inode.live();
         inode.named = false;
         self.after_detach(file, was_live);
     }
 
-    /// A file that has lost its last name and its last opener frees its space.
+    /// Frees a file's space if it has just lost its last name or its last open handle.
     fn after_detach(&mut self, file: FileNo, was_live: bool) {
         let inode = &self.inodes[&file];
         if was_live && !inode.live() {
@@ -399,7 +408,7 @@ impl Files {
         self.collect(file);
     }
 
-    /// Lets a dead file go unless undoing the journal could bring its name back.
+    /// Deletes an unlinked, closed file, unless undoing the journal could restore its name.
     fn collect(&mut self, file: FileNo) {
         let dead = self.inodes.get(&file).is_some_and(|inode| !inode.live());
         if dead && !self.journal.iter().any(|entry| entry.detached() == Some(file)) {
@@ -407,7 +416,7 @@ impl Files {
         }
     }
 
-    /// Drops all dead files and reckons the used bytes anew.
+    /// Deletes all unreachable files and recomputes the used bytes.
     fn sweep(&mut self) {
         let journal = &self.journal;
         self.inodes.retain(|file, inode| {

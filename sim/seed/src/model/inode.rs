@@ -1,15 +1,17 @@
-//! The contents of one file and what of them a power loss may take back.
+//! The contents of one file, and the changes that a power loss may undo.
 //!
-//! There is one copy of the contents, the present one, and a log that can undo every change since
-//! the last sync: an append needs only its place, an overwrite keeps the slices it replaced. A sync
-//! drops the front of the log and touches no contents; a power loss undoes from the back. So an
-//! append costs one insert, a sync costs what is synced, and memory holds nothing twice.
+//! Only the current contents are stored, together with a log that can undo every change since the
+//! last fsync. An append logs only its position, and an overwrite keeps the slices that it
+//! replaced. An fsync drops the front of the log without touching the contents, and a power loss
+//! undoes changes from the back. So an append costs one insert, an fsync costs time proportional to
+//! the changes that it covers, and no data is stored twice.
 //!
-//! What survives is a prefix of the changes in the order they were made, the last one perhaps torn
-//! where a sector of the file ends. A change of length counts as one byte, so that a draw can fall
-//! before or after it. Left out on purpose: reordering between writes of one file, and lengths that
-//! reach the disk before the data; ALICE (Pillai et al., OSDI 2014) found file systems that do
-//! both.
+//! A prefix of the changes survives, in the order in which they were made. The last one may be torn
+//! at a sector boundary. A change of length counts as one byte, so that the sampled prefix can end
+//! before or after it.
+//!
+//! Not modelled: reordering between writes to one file, and a new length reaching the disk before
+//! the data. ALICE (Pillai et al., OSDI 2014) found file systems that do both.
 
 use std::collections::VecDeque;
 
@@ -26,11 +28,11 @@ pub(crate) use damage::Emerged;
 use damage::Harmed;
 pub use damage::{Sector, Tear};
 
-/// The unit that a device writes whole or not at all.
+/// The size of the unit that a device writes atomically.
 pub(crate) const SECTOR: u64 = 512;
 
-/// How many syncs must have made a file longer, the one that covered a byte included, before damage
-/// to that byte cannot pass for a torn end.
+/// How many fsyncs must have extended a file, including the one that covered a byte, before damage
+/// to that byte cannot be mistaken for a torn write at the end.
 const SEALS: usize = 4;
 
 #[derive(Clone, Debug)]
@@ -47,7 +49,7 @@ struct Resize {
     old: Cuttings,
 }
 
-/// How to undo one change. Appends are most of them, so the others are boxed.
+/// The undo record of one change. Most changes are appends, so the other variants are boxed.
 #[derive(Clone, Debug)]
 enum Undo {
     Append { at: u64, len: u64 },
@@ -72,7 +74,7 @@ impl Undo {
         }
     }
 
-    /// Bytes before this one are untouched by the change.
+    /// The length of the file's prefix that this change does not touch.
     fn floor(&self, len: u64) -> u64 {
         match self {
             Undo::Append { at, .. } => *at,
@@ -82,42 +84,43 @@ impl Undo {
     }
 }
 
-/// One file's contents, the undo log of what is not durable, and what faults did to it.
+/// One file's contents, the undo log of its unsynced changes, and the damage that faults did to it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Inode {
     data: Extents,
     len: u64,
     log: VecDeque<Undo>,
-    /// The number of the log's first change; numbers are never used twice.
+    /// The sequence number of the log's first change. Numbers are never reused.
     first: u64,
     dirty: u64,
     /// Bytes that only the log holds.
     undo_bytes: u64,
-    /// Changes in the log that are not appends.
+    /// The number of changes in the log that are not appends.
     others: usize,
-    /// Where the device holds something else than what is read.
+    /// The ranges where the device's contents differ from what reads return.
     latents: Latents,
-    /// Syncs that lied: when each comes true, and the mark up to which it was promised.
+    /// The lying fsyncs, each as (when its data really becomes durable, the mark up to which it was
+    /// acknowledged).
     claims: Vec<(Time, u64)>,
-    /// The durable lengths after the last syncs that made the file longer, oldest first.
+    /// The durable lengths after the last fsyncs that extended the file, oldest first.
     seals: [u64; SEALS],
-    /// Ranges that cannot be read, each with the line of the plan that made it so.
+    /// The unreadable ranges, as (from, to, the plan entry that caused it).
     unreadable: Vec<(u64, u64, usize)>,
-    /// Ranges that read as something else than was promised.
+    /// The ranges whose contents differ from what was acknowledged as durable.
     harmed: Vec<Harmed>,
-    /// How often the file is open.
+    /// The number of open handles.
     pub opens: u32,
-    /// Whether it has a name now.
+    /// Whether the file currently has a directory entry.
     pub named: bool,
 }
 
 impl Inode {
-    /// An empty file that has just got its name.
+    /// Creates an empty file that has a directory entry.
     pub fn named() -> Inode {
         Inode { named: true, ..Inode::default() }
     }
 
-    /// Whether anybody can reach it.
+    /// Whether the file has a directory entry or an open handle.
     pub fn live(&self) -> bool {
         self.named || self.opens > 0
     }
@@ -126,22 +129,22 @@ impl Inode {
         self.len
     }
 
-    /// Bytes not durable; a change of length counts as one.
+    /// The number of bytes that are not durable. A change of length counts as one byte.
     pub fn dirty(&self) -> u64 {
         self.dirty
     }
 
-    /// Bytes that occupy space, holes not counted.
+    /// The bytes that occupy disk space, excluding holes.
     pub fn stored(&self) -> u64 {
         self.data.bytes()
     }
 
-    /// Bytes in memory, those included that only the undo log holds.
+    /// The bytes held in memory, including those that only the undo log holds.
     pub fn held(&self) -> u64 {
         self.data.bytes() + self.undo_bytes
     }
 
-    /// Bytes that a write there would newly occupy.
+    /// The additional disk space that a write of `len` bytes at `at` would need.
     pub fn growth(&self, at: u64, len: u64) -> u64 {
         if at >= self.len { len } else { len - self.data.covered(at, at + len) }
     }
@@ -182,12 +185,12 @@ impl Inode {
         }
     }
 
-    /// A mark behind the changes made so far.
+    /// The log position just after the changes made so far.
     pub fn mark(&self) -> u64 {
         self.first + self.log.len() as u64
     }
 
-    /// The changes before the mark are durable.
+    /// Makes the changes before `mark` durable.
     pub fn sync(&mut self, mark: u64) {
         let before = self.first;
         while self.first < mark {
@@ -206,11 +209,11 @@ impl Inode {
         }
     }
 
-    /// The first bytes of the file that every power loss would leave as they are, as far as anybody
-    /// was told: a sync that lied counts, and so does what was damaged without notice.
+    /// The length of the file's prefix that the node may assume survives any power loss. It
+    /// includes data acknowledged by a lying fsync and data that was silently damaged.
     pub fn durable_len(&self) -> u64 {
         let whole = self.len;
-        // Later appends lie behind earlier ones.
+        // Later appends have higher offsets, so if there are only appends, the first one decides.
         let relevant = if self.others == 0 { 1 } else { self.log.len() };
         let promised = self.promised().saturating_sub(self.first) as usize;
         let open = self.log.iter().skip(promised).take(relevant);
@@ -218,21 +221,22 @@ impl Inode {
         if self.latents.is_empty() { floor } else { floor.min(self.latents.told_from()) }
     }
 
-    /// The power is lost: of the `dirty` bytes the first `kept` survive, rounded down to where a
-    /// change or, within a change, a sector of the file ends; within these each sector is as `tear`
-    /// says. Returns what was kept; all of it is durable now.
+    /// Applies a power loss. The first `kept` of the `dirty` bytes survive, rounded down to the end
+    /// of a change or, within a change, to a sector boundary. `tear` then decides the outcome of
+    /// each surviving sector. Returns the number of bytes kept, all of which are now durable.
     pub fn power_loss(&mut self, kept: u64, tear: Option<&mut Tear<'_>>) -> u64 {
-        // Marks of syncs that the loss interrupted must cover nothing that is written after it.
+        // The marks of fsyncs that the power loss interrupted must not cover later writes.
         let next = self.mark();
         while self.dirty > kept {
-            let undo = self.log.pop_back().expect("dirty bytes have a log");
+            let undo = self.log.pop_back().expect("dirty bytes have undo records");
             let before = self.dirty - undo.weight();
             self.forget(&undo);
             let last = tear.is_some().then(|| undo.clone());
             let torn = self.revert(undo, kept.saturating_sub(before));
             self.dirty = before + torn;
             if torn > 0 {
-                // What is left of it can be torn as well; the log is not read for anything else now.
+                // Log the surviving part of this change, because it can be torn too. Nothing else
+                // reads the log now.
                 self.log.extend(last.map(|undo| undo.cut_to(torn)));
                 break;
             }
@@ -248,15 +252,15 @@ impl Inode {
         kept
     }
 
-    /// Undoes a change but for its first `keep` bytes rounded down to a sector's end; returns how
-    /// many.
+    /// Undoes a change except for its first `keep` bytes, rounded down to a sector boundary.
+    /// Returns the number of bytes kept.
     fn revert(&mut self, undo: Undo, keep: u64) -> u64 {
         let (at, len, old_len, old) = match undo {
             Undo::Append { at, len } => (at, len, at, Cuttings::new()),
             Undo::Overwrite(o) => (o.at, o.len, o.old_len, o.old),
             Undo::Resize(r) => {
-                // Shortened or extended by a hole: either way nothing lies beyond the present
-                // length.
+                // Whether the file was truncated or extended with a hole, it has no data beyond its
+                // current length.
                 self.data.put_all(r.old);
                 self.len = r.old_len;
                 return 0;
@@ -282,7 +286,7 @@ impl Inode {
         self.log.push_back(undo);
     }
 
-    /// Takes a change that has left the log out of the sums.
+    /// Subtracts a change that was removed from the log from the counters.
     fn forget(&mut self, undo: &Undo) {
         self.dirty -= undo.weight();
         self.undo_bytes -= undo.held();

@@ -1,63 +1,65 @@
-//! What a device holds in place of what the page cache shows: the marks that damage leaves in a file
-//! before anybody can see it.
+//! Latent damage: ranges of a file where the device's contents differ from the page cache, so that
+//! reads do not see the damage yet.
 //!
-//! A lost write, a misdirected one, bits that rotted and sectors that no longer read have this in
-//! common: the cache still serves the right bytes, and the truth comes out when the page is gone.
-//! Each is a range of one file with what is really there, and says when it shows: at once, when the
-//! process ends (its clean pages were evicted), or when the power is lost. Whoever writes the range
-//! anew mends it. A later mark replaces an earlier one where they overlap.
+//! After a lost write, a misdirected write, bit rot or a bad sector, the cache still serves the
+//! correct bytes until the page is dropped. Each damaged range records the device's real contents
+//! and when they become visible: immediately, when the process ends (its clean pages were evicted),
+//! or after a power loss. Overwriting a range repairs it. Later damage replaces earlier damage
+//! where they overlap.
 //!
-//! Left out: damage to a part of a sector that a rewrite of another part would have to read, and
-//! marks under changes that a power loss undoes: these leave what was there before.
+//! Not modelled: damage to one part of a sector that a rewrite of another part would have to read,
+//! and damage under changes that a power loss undoes (these restore the previous contents).
+//!
 //! Source: Bairavasundaram et al., FAST 2008 (latent sector errors, misdirected and lost writes).
 
 use bytes::Bytes;
 
 use super::extents::Cuttings;
 
-/// When a mark shows.
+/// When latent disk damage becomes visible to reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shows {
-    /// The next read finds it.
+    /// At the next read.
     Now,
-    /// The next boot finds it: the cache lost these pages.
+    /// At the next boot, because the cache has dropped these pages.
     Restart,
-    /// It is found after a power loss.
+    /// After a power loss.
     PowerLoss,
 }
 
-/// Whose fault a mark is and what it costs its host.
+/// The fault that caused a damaged range, and how the damage is classified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cause {
-    /// The line of the plan.
+    /// The index of the plan entry that caused the damage.
     pub line: usize,
-    /// When it shows.
+    /// When the damage becomes visible.
     pub shows: Shows,
-    /// Who was told what: how it counts.
+    /// Whether and how the node can detect the damage.
     pub counts: Counts,
 }
 
-/// What a mark makes of its host.
+/// Classifies disk damage by whether and how the node can detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Counts {
-    /// Checksums notice: the host is damaged.
+    /// Checksums can detect the damage. The host counts as damaged.
     Damaged,
-    /// Nobody can notice for sure: the host has forgotten what was durable.
+    /// The damage cannot be reliably detected. The host counts as having silently lost durable
+    /// data.
     Forgot,
-    /// The node was told that its sync failed: the bytes never counted as durable.
+    /// The node's fsync returned an error, so the bytes never counted as durable.
     Told,
 }
 
-/// What the device holds.
+/// The device's real contents in a damaged range.
 #[derive(Clone, Debug)]
 pub(crate) enum Held {
-    /// These bytes by offset in the file, and zeroes between them.
+    /// These extents, by offset in the file, with zeroes between them.
     Bytes(Cuttings),
-    /// Nothing that can be read.
+    /// Reads of the range fail.
     Unreadable,
 }
 
-/// A range of a file that is not what it seems.
+/// A range of a file where the device's contents differ from the page cache.
 #[derive(Clone, Debug)]
 pub(crate) struct Latent {
     pub at: u64,
@@ -71,7 +73,7 @@ impl Latent {
         self.at + self.len
     }
 
-    /// The part of it in `from..to`, if there is one.
+    /// Returns the overlap of this range with `from..to`, if there is one.
     fn part(&self, from: u64, to: u64) -> Option<Latent> {
         let at = self.at.max(from);
         let end = self.end().min(to);
@@ -83,7 +85,7 @@ impl Latent {
     }
 }
 
-/// The cuttings within `from..to`.
+/// Returns the parts of the extents that are within `from..to`.
 pub(crate) fn clip(cuttings: &Cuttings, from: u64, to: u64) -> Cuttings {
     let one = |(at, part): &(u64, Bytes)| {
         let a = (*at).max(from);
@@ -93,7 +95,7 @@ pub(crate) fn clip(cuttings: &Cuttings, from: u64, to: u64) -> Cuttings {
     cuttings.iter().filter_map(one).collect()
 }
 
-/// All marks of one file.
+/// All latent damage of one file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Latents(Vec<Latent>);
 
@@ -102,7 +104,7 @@ impl Latents {
         self.0.is_empty()
     }
 
-    /// Puts a mark over whatever marks its range had.
+    /// Adds a damaged range, replacing any damage that it overlaps.
     pub fn put(&mut self, latent: Latent) {
         self.mend(latent.at, latent.end());
         if latent.len > 0 {
@@ -110,7 +112,7 @@ impl Latents {
         }
     }
 
-    /// The range was written anew, or cut off: what was marked there is no more.
+    /// Removes the damage in a range that was overwritten or truncated.
     pub fn mend(&mut self, from: u64, to: u64) {
         if from >= to || self.0.iter().all(|l| l.end() <= from || l.at >= to) {
             return;
@@ -119,7 +121,7 @@ impl Latents {
         self.0 = std::mem::take(&mut self.0).into_iter().flat_map(apart).flatten().collect();
     }
 
-    /// The first byte that a node was told is not durable.
+    /// The offset of the first byte whose fsync failed, or `u64::MAX` if there is none.
     pub fn told_from(&self) -> u64 {
         let told = self.0.iter().filter(|l| l.cause.counts == Counts::Told);
         told.map(|l| l.at).min().unwrap_or(u64::MAX)
@@ -131,14 +133,15 @@ impl Latents {
         told.filter_map(|l| l.part(from, to)).collect()
     }
 
-    /// Removes those parts, and keeps all other marks.
+    /// Removes the parts of `from..to` that a failed fsync left unwritten, and keeps all other
+    /// damage.
     pub fn forget_unwritten(&mut self, from: u64, to: u64) {
         for part in self.unwritten(from, to) {
             self.mend(part.at, part.end());
         }
     }
 
-    /// The marks that show by `when`; they are no longer hidden.
+    /// Removes and returns the damage that becomes visible by `when`.
     pub fn emerge(&mut self, when: Shows) -> Vec<Latent> {
         self.0.extract_if(.., |l| l.cause.shows <= when).collect()
     }

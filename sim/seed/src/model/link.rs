@@ -1,117 +1,122 @@
-//! A directed link between two hosts: latency by quantiles, bandwidth, loss, cuts.
+//! A directed link between two hosts: latency quantiles, bandwidth, loss and partitions.
 //!
-//! Frames queue behind each other for the bandwidth (`free_at`) and then travel for a drawn latency. On
-//! a stream, loss is what TCP makes of it: a delay, one retransmission timeout per loss in a row, each
-//! twice the one before up to a ceiling; and no frame arrives before its predecessor. What is sent again
-//! after a fault was to end is no longer lost by it. A datagram is lost or overtakes. A cut link is a black
-//! hole: a stream's frame is held and the kernel tries again after `retry_delay`, a datagram is gone.
-//! Cuts nest, so that two overlapping faults heal independently.
+//! Messages queue for the bandwidth (`free_at`) and then travel for a sampled latency. On a stream,
+//! loss appears as delay, as in TCP: each consecutive loss costs one retransmission timeout, which
+//! doubles up to a maximum. No message overtakes its predecessor. A retransmission after a fault's
+//! planned end is not affected by that fault. A datagram can be lost or reordered.
 //!
-//! The number of losses in a row comes from one draw, by geometric subdivision, so that a frame
-//! costs the same two draws whatever the loss rate: raising the loss shifts no other draw.
+//! A partitioned link is a black hole: a datagram is dropped, and a stream's message is held until
+//! the simulator retries after `retry_delay`. Partitions nest, so two overlapping faults heal
+//! independently.
 //!
-//! Left out on purpose: congestion windows, fast retransmit, bandwidth used up by retransmissions,
-//! shared switches; what faults do to single frames is in `world/network/message_faults`. Source: RFC 6298 for the
-//! timeouts.
+//! The number of consecutive losses is derived from one sample, by geometric subdivision. A message
+//! therefore uses two samples at any loss rate, and raising the rate shifts no other sample.
+//!
+//! Not modelled: congestion windows, fast retransmit, bandwidth used by retransmissions, shared
+//! switches. Faults on individual messages are in `world/network/message_faults`.
+//!
+//! Source: RFC 6298 for the timeouts.
 
 use host::unit::{Quantiles, Rate, Ratio};
 
 use super::{MILLION, Time, transfer_ns};
 
-/// After this many losses in a row a stream's frame counts as held, as Linux gives up
-/// (`tcp_retries2`).
+/// The retransmission limit, like Linux's `tcp_retries2`. After more consecutive losses than this,
+/// a stream's message counts as held.
 const MOST_LOSSES: u32 = 15;
 
-/// What a link does to frames.
+/// The latency, bandwidth and loss parameters of a link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinkLaw {
     /// Time from the last byte sent to its arrival.
     pub latency: Quantiles,
     /// Bytes per second; zero is unlimited.
     pub bandwidth: Rate,
-    /// The share of frames that are lost.
+    /// The fraction of messages that are lost.
     pub loss: Ratio,
     /// The first retransmission timeout.
     pub retransmit_ns: u64,
-    /// The ceiling of the doubling timeouts.
+    /// The maximum retransmission timeout.
     pub retransmit_max_ns: u64,
 }
 
 impl LinkLaw {
-    /// The wait before attempt number `attempt` (from 0) is repeated: doubling up to the ceiling.
+    /// The retransmission timeout after attempt number `attempt`, counted from 0. It doubles up to
+    /// the maximum.
     pub fn retry_delay(&self, attempt: u32) -> u64 {
         doubled(self.retransmit_ns, self.retransmit_max_ns, attempt)
     }
 }
 
-/// The timeout `first`, doubled so many times, and at most `max`.
+/// Returns the timeout `first` doubled `times` times, capped at `max`.
 pub(crate) fn doubled(first: u64, max: u64, times: u32) -> u64 {
     let factor = 1u64.checked_shl(times).unwrap_or(u64::MAX);
     first.saturating_mul(factor).min(max.max(first))
 }
 
-/// What becomes of a frame.
+/// The outcome of sending a message over a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It arrives at that time.
+    /// The message arrives at the given time.
     Arrives(Time),
-    /// It is lost.
+    /// The message is lost.
     Lost,
-    /// It did not get through; the kernel tries again after `retry_delay`.
+    /// The message did not get through. The simulator retries after `retry_delay`.
     Held,
 }
 
-/// Its former name.
+/// The former name of `Fate`.
 #[doc(hidden)]
 pub use Fate as Verdict;
 
 /// One direction between two hosts.
 #[derive(Clone, Debug, Default)]
 pub struct Link {
-    /// How it behaves in fair weather.
+    /// The link's parameters in the absence of faults.
     pub law: LinkLaw,
     /// Latency that a fault adds.
     pub extra_latency_ns: u64,
-    /// Losses by faults, and when each is to end. The highest counts, the law's among them.
+    /// The loss rates that faults impose, each with its planned end. The highest rate applies,
+    /// including the link's own.
     pub lossy: Vec<(Ratio, Time)>,
-    /// Bandwidth that a fault puts in place of the law's.
+    /// A bandwidth that a fault imposes instead of the link's own.
     pub bandwidth: Option<Rate>,
     cut: u32,
     free_at: Time,
 }
 
 impl Link {
-    /// A whole and idle link.
+    /// Creates an idle link without faults.
     pub fn new(law: LinkLaw) -> Link {
         Link { law, ..Link::default() }
     }
 
-    /// Cuts the link; cuts nest.
+    /// Partitions the link. Partitions nest.
     pub fn cut(&mut self) {
         self.cut += 1;
     }
 
-    /// Takes one cut back.
+    /// Undoes one `cut`.
     ///
     /// # Panics
-    /// If the link was whole.
+    /// If the link is not partitioned.
     pub fn heal(&mut self) {
-        assert!(self.cut > 0, "heal without cut");
+        assert!(self.cut > 0, "healed a link that is not partitioned");
         self.cut -= 1;
     }
 
-    /// Whether nothing gets through.
+    /// Whether the link is partitioned.
     pub fn is_cut(&self) -> bool {
         self.cut > 0
     }
 
-    /// How long a frame sent now waits for the frames before it.
+    /// How long a message sent now would queue behind earlier messages.
     pub fn backlog_ns(&self, now: Time) -> u64 {
         self.free_at.saturating_sub(now)
     }
 
-    /// Sends a frame of a stream. When it arrives is said as if it were alone; it waits there for
-    /// the stream's frames before it (`in_order`).
+    /// Sends a message on a stream. The arrival time ignores the stream's earlier messages; use
+    /// `in_order` to account for them.
     pub fn transmit(&mut self, now: Time, bytes: u64, draw_latency: u64, draw_loss: u64) -> Fate {
         let losses = self.losses(now, draw_loss);
         if self.is_cut() || losses > MOST_LOSSES {
@@ -121,24 +126,25 @@ impl Link {
         Fate::Arrives(arrival.saturating_add(self.delay_of(losses)))
     }
 
-    /// The timeouts of so many losses in a row.
+    /// The sum of the retransmission timeouts for `losses` consecutive losses.
     fn delay_of(&self, losses: u32) -> u64 {
         (0..losses).fold(0, |sum, n| self.law.retry_delay(n).saturating_add(sum))
     }
 
-    /// How long it takes until a stream's frame with this draw, sent now, is sent for the last time.
+    /// The time until the final retransmission of a stream message that is sent now with this loss
+    /// sample.
     pub fn lost_for(&self, now: Time, draw_loss: u64) -> u64 {
         self.delay_of(self.losses(now, draw_loss))
     }
 
-    /// When the reader gets a stream's frame that arrives alone at `arrives`, held up by `late` on
-    /// its way, where `last` is when it got the one before. Frames that are held up alike are so
-    /// side by side: a stream is late by `late` and not by that much more with each frame.
+    /// Returns when the reader receives a stream message. `arrives` is its arrival time in
+    /// isolation, `late` an extra delay in transit, and `last` the delivery time of the previous
+    /// message. Delays overlap instead of accumulating: the stream as a whole is late by `late`.
     pub fn in_order(arrives: Time, late: Time, last: Time) -> Time {
         arrives.saturating_add(late).max(last)
     }
 
-    /// Sends a datagram. A lost one has used its bandwidth all the same.
+    /// Sends a datagram. A lost datagram still uses bandwidth.
     pub fn transmit_datagram(
         &mut self,
         now: Time,
@@ -153,7 +159,7 @@ impl Link {
         if self.loses(now, draw_loss) { Fate::Lost } else { Fate::Arrives(arrives) }
     }
 
-    /// Queues the bytes and adds the way.
+    /// Queues the bytes for transmission and returns their arrival time, including the latency.
     fn arrival(&mut self, now: Time, bytes: u64, draw_latency: u64) -> Time {
         let rate = self.bandwidth.unwrap_or(self.law.bandwidth);
         self.free_at = self.free_at.max(now).saturating_add(transfer_ns(bytes, rate));
@@ -161,18 +167,19 @@ impl Link {
         self.free_at.saturating_add(way)
     }
 
-    /// The share of frames that are lost at that time.
+    /// The loss rate at time `at`.
     pub fn loss_at(&self, at: Time) -> Ratio {
         let lossy = self.lossy.iter().filter(|(_, until)| at < *until);
         lossy.fold(self.law.loss, |most, (loss, _)| most.max(*loss))
     }
 
-    /// Whether a frame with this draw, sent now, is lost at least once.
+    /// Whether a message that is sent now with this loss sample is lost at least once.
     pub fn loses(&self, now: Time, draw: u64) -> bool {
         self.losses(now, draw) > 0
     }
 
-    /// Losses in a row: at least `n` of them with the product of the loss rates at the first `n` attempts.
+    /// Returns the number of consecutive losses. The probability of at least `n` is the product of
+    /// the loss rates at the first `n` attempts.
     fn losses(&self, now: Time, draw: u64) -> u32 {
         let mut bar: u128 = 1 << 64;
         let mut at: Time = now;

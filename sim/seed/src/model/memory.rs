@@ -1,19 +1,24 @@
-//! What a process holds in memory, and what collecting costs. An object is live while it is claimed;
-//! then it is garbage until a collection. Objects of at least `large_object` are apart: a collection
-//! of the young generation, due after so many bytes of small objects, frees only what was claimed
-//! and dropped since the one before it. Everything else waits for a full one, which is due when the
-//! heap reaches a share of its limit, less often than that while the living alone come near, or when
-//! asked for.
+//! A process's memory use and the cost of garbage collection.
 //!
-//! A full collection stops the world for `base + live + large objects moved`, each at its price; a
-//! young one for a constant. What then does not fit the heap is refused by .NET as an exception, and
-//! ends V8's process. A process that holds more than its container may have is ended by the
-//! system, whatever its collector would say. Without a collector garbage is gone at once.
+//! An object is live while the node holds a claim on it, and is then garbage until a collection.
+//! Objects of at least `large_object` bytes are tracked separately. A young collection runs after
+//! `young` bytes of small allocations, and frees only objects that were allocated and dropped since
+//! the previous collection. All other garbage waits for a full collection. That runs on request, or
+//! when the heap reaches a fraction of its limit. The threshold rises when live data alone comes
+//! close to it.
 //!
-//! Left out on purpose: addresses and fragmentation, promotion (a small object that outlives one
-//! young collection is old), survivors' copying cost, concurrent marking, and every byte that the
-//! node does not state. Sources: .NET's "Fundamentals of garbage collection" and its large object
-//! heap page; V8's Orinoco posts.
+//! A full collection stops the world for a base time plus costs for live bytes and for large
+//! objects moved. A young collection takes constant time. If an allocation still does not fit the
+//! heap, .NET throws an exception and V8 ends the process. A process that exceeds its container's
+//! limit is killed, whatever its collector. Without a collector, dropped objects are freed
+//! immediately.
+//!
+//! Not modelled: addresses and fragmentation, promotion (a small object is old once it survives one
+//! young collection), the cost of copying survivors, concurrent marking, and memory that the node
+//! does not declare.
+//!
+//! Sources: .NET's "Fundamentals of garbage collection" and its large object heap page; V8's
+//! Orinoco posts.
 
 use std::collections::BTreeMap;
 
@@ -22,48 +27,49 @@ use host::unit::Ratio;
 use super::{MILLION, Time};
 
 host::settings! {
-    /// Who frees what is dropped.
+    /// The garbage collector that frees dropped objects.
     pub enum Collector {
-        /// The program itself, at once.
+        /// No collector: the program frees memory immediately.
         None = "none",
-        /// .NET's server collector: what does not fit is refused.
+        /// .NET's server collector: an allocation that does not fit fails.
         DotnetServer = "dotnet_server",
-        /// V8's: what does not fit ends the process.
+        /// V8's collector: an allocation that does not fit ends the process.
         V8 = "v8",
     }
 }
 
-/// The constants of one kind of machine and runtime. Sizes are in bytes.
+/// The memory parameters of one kind of host and runtime. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemoryLaw {
-    /// Who collects.
+    /// The runtime's garbage collector.
     pub collector: Collector,
-    /// What the process may hold before the system ends it.
+    /// The memory use above which the system kills the process.
     pub limit: u64,
-    /// What a collected heap may hold.
+    /// The maximum size of a garbage-collected heap.
     pub heap_limit: u64,
-    /// The largest object.
+    /// The maximum size of one object.
     pub object_max: u64,
-    /// What the runtime holds from the start.
+    /// The runtime's own memory use, from the start.
     pub baseline: u64,
-    /// From this size on an object is large.
+    /// The minimum size of a large object.
     pub large_object: u64,
-    /// Small objects allocated between two collections of the young generation.
+    /// The bytes of small objects that are allocated between two young collections.
     pub young: u64,
-    /// How long one of those stops the world.
+    /// The pause time of a young collection.
     pub young_pause_ns: u64,
-    /// The share of `heap_limit` at which a full collection is due.
+    /// The fraction of `heap_limit` at which a full collection is due.
     pub collect_at: Ratio,
-    /// A full collection stops the world for so long,
+    /// The fixed part of a full collection's pause.
     pub pause_base_ns: u64,
-    /// and so long for each million live bytes,
+    /// A full collection's additional pause per million live bytes.
     pub pause_per_live_mb_ns: u64,
-    /// and so long for each million bytes of large objects, dead ones included.
+    /// A full collection's additional pause per million bytes of large objects, including dead
+    /// ones.
     pub pause_per_large_mb_ns: u64,
 }
 
 impl MemoryLaw {
-    /// A process that may hold anything and frees at once: a client's.
+    /// No memory limit and no collector. Used for clients.
     pub const FREE: MemoryLaw = MemoryLaw {
         collector: Collector::None,
         limit: u64::MAX,
@@ -89,21 +95,21 @@ impl MemoryLaw {
     }
 }
 
-/// A collection, or several that followed one another at one instant.
+/// A garbage collection, or several consecutive ones at the same instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Collection {
-    /// More than the young generation.
+    /// Whether it was a full collection rather than a young one.
     pub full: bool,
-    /// Live bytes that it left, the runtime's own included.
+    /// The live bytes after the collection, including the runtime's own.
     pub live: u64,
-    /// Bytes that it freed.
+    /// The bytes that the collection freed.
     pub garbage: u64,
-    /// For how long it stops the world.
+    /// The stop-the-world pause, in nanoseconds.
     pub ns: Time,
 }
 
 impl Collection {
-    /// Another one follows at once.
+    /// Merges this collection with one that follows immediately.
     pub fn then(self, next: Collection) -> Collection {
         Collection {
             full: self.full || next.full,
@@ -114,19 +120,20 @@ impl Collection {
     }
 }
 
-/// Why bytes were not given.
+/// The reason why an allocation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lack {
-    /// The runtime says no, and the program goes on.
+    /// The runtime rejected the allocation, and the program continues.
     Refused,
-    /// The process has ended; it would have held so many bytes.
+    /// The process was killed for running out of memory.
     Ended {
-        /// Bytes.
+        /// The memory use in bytes that the allocation would have led to.
         held: u64,
     },
 }
 
-/// One claim: its small and large bytes, and those of the small ones that are young.
+/// The bytes of one memory claim: in small objects, in large objects, and the young part of the
+/// small ones.
 #[derive(Clone, Copy, Debug)]
 struct Claimed {
     what: &'static str,
@@ -137,7 +144,7 @@ struct Claimed {
     born: u64,
 }
 
-/// The memory of one process, boot after boot.
+/// The memory of one host's process, across all its boots.
 #[derive(Debug, Default)]
 pub struct Heap {
     law: MemoryLaw,
@@ -145,14 +152,16 @@ pub struct Heap {
     free: Vec<u64>,
     small: u64,
     large: u64,
-    /// Garbage: that of the present generation, older small objects, large ones.
+    /// Garbage in small objects of the current generation. The next two fields are garbage in older
+    /// small objects and in large objects.
     young: u64,
     old: u64,
     dead_large: u64,
-    /// Small bytes allocated since the last collection, which are counted as generations.
+    /// The bytes of small objects allocated since the last collection. Each collection starts a new
+    /// `generation`.
     since: u64,
     generation: u64,
-    /// What may be held before a full collection is due.
+    /// The memory use above which a full collection is due.
     due_at: u64,
     pending: Option<Collection>,
     peak: u64,
@@ -160,21 +169,21 @@ pub struct Heap {
 }
 
 impl Heap {
-    /// An empty one.
+    /// Creates an empty heap.
     pub fn new(law: MemoryLaw) -> Heap {
         let mut heap = Heap { law, ..Heap::default() };
         heap.plan();
         heap
     }
 
-    /// The process has ended: what it held is gone, what was measured stays.
+    /// Frees everything when the process ends. The peak and the allocation total are kept.
     pub fn clear(&mut self) {
         let peak = self.peak;
         let allocated = self.allocated;
         *self = Heap { peak, allocated, ..Heap::new(self.law) };
     }
 
-    /// Claims an object; the number names the claim.
+    /// Allocates an object under a new claim, and returns the claim's id.
     ///
     /// # Errors
     /// If the object does not fit.
@@ -193,11 +202,11 @@ impl Heap {
         Ok(id)
     }
 
-    /// The claim has so many bytes from now on: one more object, or fewer bytes. Of small objects the
-    /// oldest are given up first.
+    /// Resizes a claim to `bytes`. Growing allocates one more object. Shrinking drops the oldest
+    /// small objects first.
     ///
     /// # Errors
-    /// If the object does not fit; nothing has changed then.
+    /// If the new object does not fit. The claim is then unchanged.
     pub fn resize(&mut self, id: u64, bytes: u64) -> Result<(), Lack> {
         let Some(Some(claimed)) = self.claims.get(id as usize) else { return Ok(()) };
         let has = claimed.small + claimed.large;
@@ -210,7 +219,7 @@ impl Heap {
         Ok(())
     }
 
-    /// The claim is given up.
+    /// Releases a claim and drops all of its objects.
     pub fn release(&mut self, id: u64) {
         let Some(Some(claimed)) = self.claims.get(id as usize) else { return };
         self.give_up(id, claimed.small + claimed.large);
@@ -218,10 +227,10 @@ impl Heap {
         self.free.push(id);
     }
 
-    /// An object that is garbage at once.
+    /// Allocates an object that becomes garbage immediately.
     ///
     /// # Errors
-    /// If it does not fit.
+    /// If the object does not fit.
     pub fn allocate(&mut self, bytes: u64) -> Result<(), Lack> {
         self.admit(bytes)?;
         match self.law.collector {
@@ -232,7 +241,7 @@ impl Heap {
         Ok(())
     }
 
-    /// A full collection, if there is a collector.
+    /// Runs a full collection, if there is a collector.
     pub fn collect(&mut self) {
         if self.law.collector == Collector::None {
             return;
@@ -246,27 +255,28 @@ impl Heap {
         self.told(Collection { full: true, live: self.live(), garbage, ns });
     }
 
-    /// The collection that the last requests made necessary; the world stops for it.
+    /// Takes the collection that recent requests triggered, if any. The caller must pause the
+    /// process for it.
     pub fn take_collection(&mut self) -> Option<Collection> {
         self.pending.take()
     }
 
-    /// Live bytes, the runtime's own included.
+    /// The live bytes, including the runtime's own.
     pub fn live(&self) -> u64 {
         self.law.baseline + self.small + self.large
     }
 
-    /// Bytes that nobody claims and nobody has collected.
+    /// The bytes that are dropped but not yet collected.
     pub fn garbage(&self) -> u64 {
         self.young + self.old + self.dead_large
     }
 
-    /// What the process holds.
+    /// The process's memory use: live bytes plus garbage.
     pub fn held(&self) -> u64 {
         self.live() + self.garbage()
     }
 
-    /// The most that it has held, over all boots.
+    /// The peak memory use, over all boots.
     pub fn peak(&self) -> u64 {
         self.peak.max(self.law.baseline)
     }
@@ -276,7 +286,7 @@ impl Heap {
         self.allocated
     }
 
-    /// What is claimed, by name: bytes, and how many claims.
+    /// Returns the total bytes and the number of claims for each claim name.
     pub fn claimed(&self) -> BTreeMap<&'static str, (u64, u64)> {
         let mut by_name: BTreeMap<&'static str, (u64, u64)> = BTreeMap::new();
         for claimed in self.claims.iter().flatten() {
@@ -287,7 +297,7 @@ impl Heap {
         by_name
     }
 
-    /// Room for one more object, if it can be had.
+    /// Accounts for one more object, collecting first if necessary. Fails if it does not fit.
     fn admit(&mut self, bytes: u64) -> Result<(), Lack> {
         if bytes > self.law.object_max {
             return Err(Lack::Refused);
@@ -304,7 +314,7 @@ impl Heap {
         Ok(())
     }
 
-    /// Collects where that is due, and says whether the heap has room.
+    /// Runs any collections that are due. Fails if the heap still has no room for `bytes`.
     fn make_room(&mut self, bytes: u64) -> Result<(), Lack> {
         if bytes < self.law.large_object {
             self.since += bytes;
@@ -336,8 +346,9 @@ impl Heap {
         self.pending = Some(self.pending.map_or(next, |before| before.then(next)));
     }
 
-    /// When the next full collection is due: at the share of the limit; and where the living leave little
-    /// up to there, after half as much again, or when half of all room is used up.
+    /// Sets the threshold for the next full collection. It is normally the fraction `collect_at` of
+    /// the heap limit. It is raised, if necessary, to leave headroom above the live data: half of
+    /// the normal threshold or half of the remaining space, whichever is less.
     fn plan(&mut self) {
         let limit = self.law.heap_limit;
         let live = self.live();
@@ -347,9 +358,9 @@ impl Heap {
         self.due_at = share.max(beyond).min(limit);
     }
 
-    /// An object that was admitted belongs to the claim.
+    /// Adds an admitted object to a claim.
     fn add(&mut self, id: u64, bytes: u64) {
-        let claimed = self.claims[id as usize].as_mut().expect("a claim that was made");
+        let claimed = self.claims[id as usize].as_mut().expect("the claim exists");
         if bytes >= self.law.large_object {
             claimed.large += bytes;
             self.large += bytes;
@@ -363,9 +374,9 @@ impl Heap {
         }
     }
 
-    /// The claim has so many bytes fewer.
+    /// Drops `bytes` from a claim.
     fn give_up(&mut self, id: u64, bytes: u64) {
-        let claimed = self.claims[id as usize].as_mut().expect("a claim that was made");
+        let claimed = self.claims[id as usize].as_mut().expect("the claim exists");
         if claimed.born != self.generation {
             (claimed.born, claimed.young) = (self.generation, 0);
         }

@@ -1,13 +1,13 @@
-//! The laws of the simulated machine, one resource a file: who gets a core or a device and for how
-//! long, when a frame arrives, what a write costs, what a disk still holds after the power fails,
-//! what a clock shows, and what a process holds in memory.
+//! The hardware models, one resource per file: scheduling of cores and devices, message arrival
+//! times, the cost of writes, disk contents after a power loss, clock readings, and process memory.
 //!
-//! Everything here is a pure value that is told the time and handed its draws: nothing waits,
-//! nothing asks a random generator, nothing knows the executor. So each law is tested by properties
-//! alone, and the kernel above is only plumbing between these laws and the nodes' futures. All
-//! arithmetic is on integers (nanoseconds, bytes, parts per million), because floating point
-//! differs between machines. Time and truth are apart: `disk` says how long a sync takes, `files`
-//! says what it saved.
+//! Every model is a pure value that receives the time and its random samples as arguments. None
+//! blocks, calls a random generator or depends on the executor. Each can therefore be covered by
+//! property tests alone, and the simulator only connects the models to the nodes' futures.
+//!
+//! All arithmetic uses integers (nanoseconds, bytes, parts per million), because floating point
+//! differs between machines. Timing and contents are modelled separately: `disk` computes how long
+//! an fsync takes, and `files` tracks what it made durable.
 
 pub mod clock;
 pub mod disk;
@@ -38,7 +38,7 @@ mod tests_power;
 #[cfg(test)]
 mod tests_share;
 
-/// `tolerance` by its former name.
+/// The former name of `tolerance`.
 #[doc(hidden)]
 pub mod atlas {
     pub use super::tolerance::{Budget, Tolerance as Atlas};
@@ -47,10 +47,11 @@ pub mod atlas {
 /// A point of virtual time, in nanoseconds since the start of the run.
 pub type Time = u64;
 
-/// One million, the whole in parts per million.
+/// 100% in parts per million.
 pub(crate) const MILLION: u64 = 1_000_000;
 
-/// How long `bytes` take at `rate`, rounded up to the nanosecond; a rate of zero is unlimited.
+/// The time to transfer `bytes` at `rate`, rounded up to the nanosecond. A rate of zero is
+/// unlimited.
 pub(crate) fn transfer_ns(bytes: u64, rate: host::unit::Rate) -> u64 {
     if rate.0 == 0 {
         return 0;

@@ -1,13 +1,15 @@
-//! What several faults do to one thing at a time: each entry is put under the line of the plan that
-//! did it and is taken back under the same line, in any order.
+//! Overlapping faults on one resource. Each fault's value is stored under its plan entry and
+//! removed under the same entry, in any order.
 //!
-//! The thing itself is set to what the entries come to (a sum, the worst), reckoned anew at every
-//! change. So nothing is undone by arithmetic, and when the last entry is gone the thing is exactly
-//! as it was. A line that hits one thing twice, two hosts of a shared device, has two entries.
+//! After every change, the resource's state is recomputed from the remaining values, for example as
+//! their sum or the worst of them. Nothing is undone by arithmetic, so removing the last value
+//! restores the original state exactly. A fault that hits one resource twice, such as two hosts on
+//! a shared device, has two values.
 //!
-//! Left out on purpose: an order among entries; what they come to may not depend on it.
+//! The combined result must not depend on the order of the values.
 
-/// Entries by line.
+/// The values that active faults have applied to one resource, each with the index of its plan
+/// entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overlaps<T>(Vec<(usize, T)>);
 
@@ -18,33 +20,33 @@ impl<T> Default for Overlaps<T> {
 }
 
 impl<T: Copy> Overlaps<T> {
-    /// A line puts an entry.
+    /// Adds a value for a plan entry.
     pub fn put(&mut self, line: usize, what: T) {
         self.0.push((line, what));
     }
 
-    /// A line takes one entry of its own back; `None` if it has none.
+    /// Removes and returns the plan entry's latest value, or `None` if it has none.
     pub fn take(&mut self, line: usize) -> Option<T> {
         let i = self.0.iter().rposition(|(owner, _)| *owner == line)?;
         Some(self.0.remove(i).1)
     }
 
-    /// Whether a line has an entry.
+    /// Whether the plan entry has a value.
     pub fn has(&self, line: usize) -> bool {
         self.0.iter().any(|(owner, _)| *owner == line)
     }
 
-    /// Whether no line has an entry.
+    /// Whether there are no values.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The line that put the latest entry there is: effects are booked to it.
+    /// The plan entry that added the latest remaining value. Effects are attributed to it.
     pub fn latest(&self) -> Option<usize> {
         self.0.last().map(|(line, _)| *line)
     }
 
-    /// The line that put the latest entry of this value.
+    /// The plan entry that most recently added this value.
     pub fn latest_with(&self, what: T) -> Option<usize>
     where
         T: PartialEq,
@@ -52,7 +54,7 @@ impl<T: Copy> Overlaps<T> {
         self.0.iter().rfind(|(_, own)| *own == what).map(|(line, _)| *line)
     }
 
-    /// All entries.
+    /// Iterates over all values.
     pub fn all(&self) -> impl Iterator<Item = T> + '_ {
         self.0.iter().map(|(_, what)| *what)
     }

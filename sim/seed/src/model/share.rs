@@ -1,16 +1,17 @@
-//! `k` identical servers that keyed queues share in quanta: the cores of a host (key = thread) and
-//! a disk device (key = host and class, one server).
+//! Round-robin scheduling of keyed job queues on `k` identical servers. It models the cores of a
+//! host (key = thread) and a disk device (key = host and I/O class, one server).
 //!
-//! Jobs of one key run in order and one at a time. When more keys have work than there are servers,
-//! each runs for one quantum and goes to the back of the line. A slice belongs to the key, not to
-//! the job, so many small jobs gain nothing over one large one. While nobody waits, slices renew
-//! themselves silently: an idle or uncontended machine costs no events. Remaining work is kept in
-//! millionths of a nanosecond, so that a change of speed loses nothing to rounding; a completion is
-//! rounded up to the next nanosecond.
+//! Jobs of one key run in order, one at a time. When more keys have work than there are servers,
+//! each runs for one quantum and then moves to the back of the run queue. A time slice belongs to
+//! the key, not to the job, so many small jobs have no advantage over one large job. While no key
+//! is waiting, slices are renewed implicitly, so an idle or uncontended host generates no
+//! scheduling events. Remaining work is kept in millionths of a nanosecond, so a change of speed
+//! loses nothing to rounding. Completion times are rounded up to the next nanosecond.
 //!
-//! Left out on purpose: priorities, affinity, caches that cool when a thread moves, the cost of a
+//! Not modelled: priorities, affinity, cold caches after a thread migrates, the cost of a context
 //! switch.
-//! Source: plain round robin, which CFS and blk-mq fair queueing approach for equal weights.
+//!
+//! Source: plain round robin, which CFS and blk-mq fair queueing approximate for equal weights.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,7 +20,7 @@ use super::{MILLION, Time};
 #[derive(Debug)]
 struct Job {
     id: u64,
-    /// Millionths of a nanosecond at full speed.
+    /// The remaining work, in millionths of a nanosecond at full speed.
     left: u128,
 }
 
@@ -27,32 +28,33 @@ struct Job {
 struct Queue {
     jobs: VecDeque<Job>,
     frozen: u32,
-    /// The server that works for this key.
+    /// The server that is currently running this key.
     server: Option<usize>,
 }
 
 #[derive(Debug)]
 struct Running<K> {
     key: K,
-    /// Up to here the head job's remaining work is accounted for.
+    /// The time up to which the running job's progress has been deducted from its remaining work.
     since: Time,
     slice_end: Time,
     completes: Time,
 }
 
-/// What happens next on a server; completions come first among events of one instant.
+/// The next event on a server. At the same instant, completions come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum What {
     Completes,
     SliceEnds,
 }
 
-/// Servers shared by keyed queues; by default there are none.
+/// A round-robin scheduler that shares servers among keyed job queues. The default value has no
+/// servers.
 #[derive(Debug, Default)]
 pub struct Share<K: Ord + Copy> {
     servers: Vec<Option<Running<K>>>,
     queues: BTreeMap<K, Queue>,
-    /// Keys with work, not frozen and without a server, in the order of their turn.
+    /// The keys that have work, are not frozen and are waiting for a server, in round-robin order.
     line: VecDeque<K>,
     quantum: u64,
     speed: u32,
@@ -62,12 +64,15 @@ pub struct Share<K: Ord + Copy> {
 }
 
 impl<K: Ord + Copy> Share<K> {
-    /// Idle servers at normal speed.
+    /// Creates idle servers that run at normal speed.
     ///
     /// # Panics
     /// If there is no server or the quantum is zero.
     pub fn new(servers: u32, quantum_ns: u64) -> Share<K> {
-        assert!(servers > 0 && quantum_ns > 0, "a share needs a server and a quantum");
+        assert!(
+            servers > 0 && quantum_ns > 0,
+            "a scheduler needs at least one server and a non-zero quantum"
+        );
         Share {
             servers: (0..servers).map(|_| None).collect(),
             queues: BTreeMap::new(),
@@ -80,8 +85,9 @@ impl<K: Ord + Copy> Share<K> {
         }
     }
 
-    /// Adds a job at the end of its key's queue. A job without demand is complete at once if
-    /// nothing of its key is before it and nothing is frozen, and otherwise in its turn.
+    /// Appends a job to its key's queue. A job with zero demand completes immediately if that queue
+    /// is empty and neither the key nor the scheduler is frozen. Otherwise it waits like any other
+    /// job.
     pub fn submit(&mut self, now: Time, key: K, job: u64, demand_ns: u64) {
         self.run_to(now);
         let queue = self.queues.entry(key).or_default();
@@ -96,7 +102,8 @@ impl<K: Ord + Copy> Share<K> {
         }
     }
 
-    /// The time of the next event: a completion, or a slice end that somebody waits for.
+    /// The time of the next event: a completion, or the end of a slice while another key is
+    /// waiting.
     pub fn next(&self) -> Option<Time> {
         if !self.finished.is_empty() {
             return Some(self.finished_at);
@@ -104,14 +111,14 @@ impl<K: Ord + Copy> Share<K> {
         self.next_event().map(|event| event.0)
     }
 
-    /// Carries out all events up to `now` and adds the completed jobs in the order of their
+    /// Processes all events up to `now`, and appends the completed jobs to `done` in order of
     /// completion.
     pub fn advance(&mut self, now: Time, done: &mut Vec<u64>) {
         self.run_to(now);
         done.append(&mut self.finished);
     }
 
-    /// Stops the world: what runs keeps its server and makes no progress. Freezes nest.
+    /// Freezes all servers. Running jobs keep their server but make no progress. Freezes nest.
     pub fn freeze(&mut self, now: Time) {
         self.run_to(now);
         if self.frozen == 0 {
@@ -120,7 +127,7 @@ impl<K: Ord + Copy> Share<K> {
         self.frozen += 1;
     }
 
-    /// Ends one freeze; with the last one everything continues where it stood.
+    /// Undoes one `freeze`. After the last one, all jobs continue where they stopped.
     ///
     /// # Panics
     /// If nothing was frozen.
@@ -137,7 +144,8 @@ impl<K: Ord + Copy> Share<K> {
         self.reschedule_all();
     }
 
-    /// Stalls one key: its work keeps its progress and gives up its server. Freezes nest.
+    /// Freezes one key. Its jobs keep their progress, but the key releases its server. Freezes
+    /// nest.
     pub fn freeze_key(&mut self, now: Time, key: K) {
         self.run_to(now);
         let queue = self.queues.entry(key).or_default();
@@ -151,7 +159,7 @@ impl<K: Ord + Copy> Share<K> {
         }
     }
 
-    /// Ends one freeze of a key; with the last one it stands in line again.
+    /// Undoes one `freeze_key`. After the last one, the key rejoins the run queue.
     ///
     /// # Panics
     /// If the key was not frozen.
@@ -165,8 +173,8 @@ impl<K: Ord + Copy> Share<K> {
         }
     }
 
-    /// Sets the speed in parts per million of the normal one; at least 1, since `freeze` is what
-    /// stops.
+    /// Sets the speed in parts per million of normal speed. The minimum is 1; use `freeze` to stop
+    /// entirely.
     pub fn set_speed(&mut self, now: Time, ppm: u32) {
         self.run_to(now);
         if self.frozen == 0 {
@@ -176,13 +184,13 @@ impl<K: Ord + Copy> Share<K> {
         self.reschedule_all();
     }
 
-    /// The speed in parts per million of the normal one.
+    /// The speed in parts per million of normal speed.
     pub fn speed(&self) -> u32 {
         self.speed
     }
 
-    /// Removes the jobs and freezes of the chosen keys and returns the jobs, by key and in order.
-    /// Jobs that were complete before `now` are not among them.
+    /// Removes the jobs and freezes of the keys that match `f`. Returns the removed jobs, ordered
+    /// by key and then by queue position. Jobs that completed before `now` are not included.
     pub fn drop_keys(&mut self, now: Time, f: impl Fn(K) -> bool) -> Vec<u64> {
         self.run_to(now);
         self.line.retain(|k| !f(*k));
@@ -205,7 +213,7 @@ impl<K: Ord + Copy> Share<K> {
         dropped
     }
 
-    /// Removes one job that is not complete; whether there was one.
+    /// Removes one unfinished job. Returns whether it was found.
     pub fn drop_job(&mut self, now: Time, key: K, job: u64) -> bool {
         self.run_to(now);
         let Some(queue) = self.queues.get_mut(&key) else { return false };
@@ -231,7 +239,7 @@ impl<K: Ord + Copy> Share<K> {
         true
     }
 
-    /// Removes the jobs of a key that are not complete; its freezes stay.
+    /// Removes the unfinished jobs of a key. Its freezes remain.
     pub fn clear(&mut self, now: Time, key: K) {
         while let Some(job) = self.queues.get(&key).and_then(|queue| queue.jobs.front()) {
             let job = job.id;
@@ -239,12 +247,12 @@ impl<K: Ord + Copy> Share<K> {
         }
     }
 
-    /// Jobs of a key that are not complete, the running one included.
+    /// The number of unfinished jobs of a key, including the running one.
     pub fn queued(&self, key: K) -> usize {
         self.queues.get(&key).map_or(0, |queue| queue.jobs.len())
     }
 
-    /// Servers that have a job.
+    /// The number of servers that have a job.
     pub fn busy(&self) -> u32 {
         self.servers.iter().flatten().count() as u32
     }
@@ -303,12 +311,13 @@ impl<K: Ord + Copy> Share<K> {
 
     fn preempt(&mut self, at: Time, server: usize) {
         let key = self.servers[server].as_ref().expect("a slice has a server").key;
-        // In line before the server is given on: with k keys on k servers a key may follow itself.
+        // Enqueue the key before releasing the server: with k keys on k servers, the same key may
+        // run again.
         self.line.push_back(key);
         self.release(at, server);
     }
 
-    /// Takes the server away from its key, which keeps what is left of its work.
+    /// Takes the server away from its key, whose job keeps its remaining work.
     fn release(&mut self, at: Time, server: usize) {
         if self.frozen == 0 {
             self.charge(at, server);
@@ -329,7 +338,7 @@ impl<K: Ord + Copy> Share<K> {
         self.line.push_back(key);
     }
 
-    /// Slices that ended while nobody waited began anew each time.
+    /// Catches up on the slices that were renewed implicitly while no key was waiting.
     fn renew_slices(&mut self, now: Time) {
         let quantum = self.quantum;
         let frozen = self.frozen > 0;
@@ -350,7 +359,7 @@ impl<K: Ord + Copy> Share<K> {
 
     fn serve(&mut self, now: Time, server: usize, key: K) {
         let slice_end = now.saturating_add(self.quantum);
-        self.queues.get_mut(&key).expect("a key in line has a queue").server = Some(server);
+        self.queues.get_mut(&key).expect("a runnable key has a queue").server = Some(server);
         self.servers[server] = Some(Running { key, since: now, slice_end, completes: 0 });
         self.reschedule(server);
     }

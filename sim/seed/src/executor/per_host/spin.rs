@@ -16,9 +16,10 @@ use crate::madsim_clock::MadsimClock;
 
 /// About 10 ms, and prime so that probes do not stay in step with a node's own timers.
 const PROBE_EVERY_NS: Time = 9_999_991;
-/// Consecutive busy probes that make a livelock: over a million polls, as for a host task.
+/// The number of consecutive busy probes that counts as a livelock. That is over a million polls,
+/// the same limit as for a host task.
 const BUSY_PROBES_MAX: u32 = 10;
-/// Probes between two sweeps of madsim's list of tasks.
+/// The number of probes between two cleanups of madsim's task list.
 const PROBES_PER_SWEEP: Time = 100;
 
 /// Sets a timer every [`PROBE_EVERY_NS`], and counts those that find madsim busy.
@@ -52,8 +53,8 @@ impl SpinDetector {
         SpinDetector { clock, deadline: 0, busy_in_a_row: Arc::default() }
     }
 
-    /// If the pending probe has fired, sets the next one, which wakes `then`. Returns the description of a
-    /// livelock if there is one.
+    /// If the pending probe has fired, sets the next one, which wakes `waker`. Returns the
+    /// description of a livelock if there is one.
     pub fn probe(&mut self, now: Time, then: &Waker, handle: &Handle) -> Option<String> {
         if now < self.deadline {
             return None;

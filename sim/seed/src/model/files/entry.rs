@@ -1,9 +1,10 @@
 //! Entries of the directory's journal.
 
-/// Names a file for as long as it exists, the same for all who have it open; never used twice.
+/// An inode number. It identifies a file for its whole lifetime, is shared by all open handles and
+/// is never reused.
 pub type FileNo = u64;
 
-/// How to undo an operation on the directory.
+/// A directory operation, with the information needed to undo it.
 #[derive(Clone, Debug)]
 pub(super) enum Entry {
     Create {
@@ -14,7 +15,8 @@ pub(super) enum Entry {
         to: String,
         replaced: Option<FileNo>,
     },
-    /// All names that begin with `from` begin with `to` now. Both end in `/`, and nothing was below `to`.
+    /// Renames the prefix `from` to `to` in all names. Both end in `/`, and there were no files
+    /// below `to`.
     RenameAll {
         from: String,
         to: String,

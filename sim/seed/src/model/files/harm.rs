@@ -1,11 +1,11 @@
-//! What faults do to the files of one host, each by its number or name: the part of `files` that
-//! nobody needs who has no fault. What a single file does with it is `inode::harm`.
+//! Fault injection for the files of one host, addressed by number or by name. Runs without faults
+//! do not need this part of `files`. The per-file logic is in `inode::faults`.
 //!
-//! A sync that lied leaves everything undoable and is believed all the same; a write that the device
-//! never saw, rotten bytes and bad sectors are marks that show when the page cache is gone. What
-//! came of it when they showed is kept as a toll until somebody asks.
+//! A lying fsync reports success but leaves its changes undoable. Lost writes, bit rot and bad
+//! sectors are recorded as latent damage, which becomes visible when the page cache is dropped.
+//! Visible damage accumulates in a `DamageReport` until the caller takes it.
 //!
-//! Left out: damage to the directory beyond names that come or go.
+//! Not modelled: directory corruption, other than entries that appear or disappear.
 
 use host::Chunks;
 
@@ -16,7 +16,7 @@ use crate::model::inode::{Emerged, Inode};
 use crate::model::latent::{Cause, Held, Shows};
 
 impl Files {
-    /// What came out since this was asked last.
+    /// Returns the damage that has become visible since the last call.
     pub fn take_toll(&mut self) -> Toll {
         std::mem::take(&mut self.toll)
     }
@@ -32,7 +32,8 @@ impl Files {
         self.spoiled = self.inodes.values().any(Inode::is_spoiled);
     }
 
-    /// A sync ends with a lie: it says Ok, and comes true at `at` unless a power loss comes first.
+    /// Completes an fsync that lies: it reports success, but the data becomes durable only at `at`,
+    /// unless a power loss comes first.
     pub fn sync_lies(&mut self, mark: SyncMark, at: Time) {
         match mark.file {
             Some(file) => {
@@ -44,45 +45,46 @@ impl Files {
         }
     }
 
-    /// The lies about files that are due by now come true.
+    /// Makes the data of lying file fsyncs durable if their time has come.
     pub fn settle(&mut self, now: Time) {
         self.inodes.values_mut().for_each(|inode| inode.settle(now));
     }
 
-    /// The lies about the directory come true.
+    /// Makes the operations covered by lying directory fsyncs durable.
     pub fn settle_dir(&mut self) {
         self.sync_end(SyncMark { file: None, mark: self.journal_promised });
     }
 
-    /// Operations on the directory that somebody believes to be durable and that are not.
+    /// The number of directory operations that were acknowledged as durable but are not.
     pub fn believed_names(&self) -> u64 {
         self.journal_promised.saturating_sub(self.journal_first).min(self.journal.len() as u64)
     }
 
-    /// A sync of a file fails: what it covered counts as clean, and the device does not have it.
+    /// Fails an fsync of a file. The changes that it covered count as clean, but never reach the
+    /// device.
     pub fn sync_failed(&mut self, mark: SyncMark, cause: Cause) {
         let Some(file) = mark.file else { return };
         let mut emerged = Emerged::default();
-        // A file that is gone has nothing to lose.
+        // A deleted file has nothing to lose.
         let _ = self.change(file, |inode| emerged = inode.sync_failed(mark.mark, cause));
         self.toll.add(emerged);
         self.reckon_spoiled();
     }
 
-    /// The device never sees the last so many changes of the file.
+    /// Drops the file's last `count` changes on their way to the device (lost writes).
     pub fn lose_last(&mut self, file: FileNo, count: usize, cause: Cause) {
         if let Some(inode) = self.inodes.get_mut(&file) {
             inode.lose_last(count, cause);
         }
     }
 
-    /// Where the last change of the file was: offset and length.
+    /// The offset and length of the file's last write.
     pub fn last_write(&self, file: FileNo) -> Option<(u64, u64)> {
         self.inodes.get(&file)?.last_write()
     }
 
-    /// The device has these bytes here, cut to the file's length, instead of what is read; returns how
-    /// many.
+    /// Puts `rope` on the device at `at`, truncated to the file's length, while the page cache
+    /// still serves the old bytes. Returns the number of bytes replaced.
     pub fn overlay(&mut self, file: FileNo, at: u64, rope: &Chunks, cause: Cause) -> u64 {
         let Some(inode) = self.inodes.get_mut(&file) else { return 0 };
         let len = rope.len().min(inode.len().saturating_sub(at));
@@ -90,7 +92,7 @@ impl Files {
         len
     }
 
-    /// Bits of this range change on the device.
+    /// Flips bits of this range on the device.
     pub fn rot(&mut self, file: FileNo, (at, len): (u64, u64), seed: u64, cause: Cause) {
         let Some(inode) = self.inodes.get_mut(&file) else { return };
         let bytes = inode.flipped(at, len, seed);
@@ -98,7 +100,7 @@ impl Files {
         self.shows_now(file, cause);
     }
 
-    /// This range can no longer be read.
+    /// Makes this range unreadable.
     pub fn spoil(&mut self, file: FileNo, (at, len): (u64, u64), cause: Cause) {
         let Some(inode) = self.inodes.get_mut(&file) else { return };
         inode.put_mark(at, len, Held::Unreadable, cause);
@@ -108,14 +110,14 @@ impl Files {
     fn shows_now(&mut self, file: FileNo, cause: Cause) {
         if cause.shows == Shows::Now {
             let mut emerged = Emerged::default();
-            // The file is there: it was marked a moment ago.
+            // Cannot fail, because the caller has just found the file.
             let _ = self.change(file, |inode| emerged = inode.emerge(Shows::Now));
             self.toll.add(emerged);
             self.reckon_spoiled();
         }
     }
 
-    /// The line of the plan that made a part of this range unreadable.
+    /// The plan entry that made part of this range unreadable, if any.
     pub fn unreadable(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
         if !self.spoiled {
             return None;
@@ -128,21 +130,22 @@ impl Files {
         self.inodes.get_mut(&file).map_or_else(Chunks::new, |inode| inode.read_direct(at, len))
     }
 
-    /// Whether a read of this range finds what a fault harmed and nobody mended.
+    /// Whether this range contains fault damage that has not been overwritten.
     pub fn meets_harm(&self, file: FileNo, at: u64, len: u64) -> bool {
         let find = |inode: &Inode| inode.meets_harm(at, at.saturating_add(len));
         self.spoiled && self.inodes.get(&file).is_some_and(find)
     }
 
-    /// The bytes of a file that may be damaged such that whoever verifies them can tell: all that is
-    /// durable, or, with the end spared, what several later syncs of the file have followed.
+    /// The length of the prefix of a file in which corruption is detectable by checksums. This is
+    /// all durable data or, with `spare_end`, only data that was followed by several later fsyncs
+    /// of the file.
     pub fn sound_len(&self, path: &str, spare_end: bool) -> u64 {
         let durable = self.durable_len(path);
         let inode = self.names.get(path).map(|file| &self.inodes[file]);
         inode.map_or(0, |inode| inode.sound_len(spare_end).min(durable))
     }
 
-    /// The disk as a power loss at this moment would leave it, keeping nothing that was not synced.
+    /// Returns a copy of the disk as it would be after a power loss that drops all unsynced data.
     pub fn copy(&self) -> Files {
         let mut copy = self.clone();
         copy.power_loss(&mut |_, _| 0, None);
@@ -150,13 +153,13 @@ impl Files {
         copy
     }
 
-    /// Becomes that disk; numbers of files go on, so that none is used twice.
+    /// Replaces this disk with `with`. File numbers keep counting up, so that none is reused.
     pub fn replace(&mut self, with: Files) {
         let next_file = self.next_file.max(with.next_file);
         *self = Files { next_file, limit: self.limit, ..with };
     }
 
-    /// Everything is gone.
+    /// Erases the disk.
     pub fn wipe(&mut self) {
         self.replace(Files::new(host::unit::Size(self.capacity)));
     }

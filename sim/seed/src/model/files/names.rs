@@ -1,7 +1,9 @@
-//! Renames, and the journal of names: what a power loss undoes.
+//! Renames, and the rollback of the directory journal after a power loss.
 //!
-//! An operation of the journal survives whole or not at all, also one that moves a thousand names. Left out:
-//! names that survive without those before them, as file systems without a journal have it.
+//! A journal operation survives completely or not at all, even if it moves a thousand names.
+//!
+//! Not modelled: operations that survive although earlier ones do not, as on file systems without a
+//! journal.
 
 use std::io::{self, ErrorKind};
 
@@ -9,8 +11,8 @@ use super::entry::Entry;
 use super::{Files, error, missing};
 
 impl Files {
-    /// Renames a file and replaces what had the new name. If both names end in `/`, all names that begin so
-    /// are renamed, and only `to` itself may be there.
+    /// Renames a file, replacing any file called `to`. If both names end in `/`, renames every name
+    /// with the prefix `from`, and no name other than `to` itself may have the prefix `to`.
     pub fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         if to.is_empty() {
             return error(ErrorKind::InvalidInput, "a file needs a name".into());
@@ -41,7 +43,10 @@ impl Files {
             return Ok(());
         }
         if to.starts_with(from) {
-            return error(ErrorKind::InvalidInput, format!("`{to}` lies in `{from}`"));
+            return error(
+                ErrorKind::InvalidInput,
+                format!("cannot move `{from}` into its own subdirectory `{to}`"),
+            );
         }
         if self.list(to).iter().any(|name| name != to) {
             return error(ErrorKind::DirectoryNotEmpty, format!("`{to}` is not empty"));
@@ -57,12 +62,12 @@ impl Files {
 
     fn move_names(&mut self, from: &str, to: &str) {
         for name in self.list(from) {
-            let file = self.names.remove(&name).expect("it was listed");
+            let file = self.names.remove(&name).expect("`list` returned this name");
             self.names.insert(format!("{to}{}", &name[from.len()..]), file);
         }
     }
 
-    /// Takes back what a power loss did not spare: all but the first `kept` operations.
+    /// Undoes all journal operations except the first `kept`, which survived the power loss.
     pub(super) fn undo_journal(&mut self, kept: usize) {
         self.journal_first += self.journal.len() as u64;
         for entry in std::mem::take(&mut self.journal).into_iter().skip(kept).rev() {
@@ -78,7 +83,8 @@ impl Files {
                     self.names.insert(path, file);
                 }
                 Entry::Rename { from, to, replaced } => {
-                    let file = self.names.remove(&to).expect("a renamed file has its name");
+                    let file =
+                        self.names.remove(&to).expect("a renamed file is under its new name");
                     self.names.insert(from, file);
                     self.names.extend(replaced.map(|replaced| (to, replaced)));
                 }
@@ -88,7 +94,7 @@ impl Files {
             inode.named = false;
         }
         for file in self.names.values() {
-            self.inodes.get_mut(file).expect("a name has a file").named = true;
+            self.inodes.get_mut(file).expect("every directory entry has an inode").named = true;
         }
     }
 }

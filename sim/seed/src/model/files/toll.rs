@@ -1,17 +1,19 @@
-//! The damage that surfaces in the files of a host when their cached pages are gone.
+//! The damage that becomes visible in a host's files when their cached pages are dropped.
 
 use crate::model::inode::Emerged;
 
-/// What came out of a host's files when their pages were gone.
+/// A summary of the damage that became visible in a host's files when their cached pages were
+/// dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Toll {
-    /// Durable bytes changed, and checksums can tell.
+    /// Durable bytes changed in a way that checksums can detect.
     pub damaged: bool,
-    /// Durable bytes or names are gone without a trace.
+    /// Durable bytes or directory entries were lost silently.
     pub forgot: bool,
-    /// Some of that left nothing that a read could find: names, or bytes beyond the end of a file.
+    /// Some of the silent loss left nothing for a read to hit: directory entries, or bytes beyond
+    /// the end of a file.
     pub gone: bool,
-    /// The lines of the plan whose marks came out, once for each mark.
+    /// The plan entries whose damage became visible, once for each damaged range.
     pub lines: Vec<usize>,
 }
 

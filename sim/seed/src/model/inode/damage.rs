@@ -1,35 +1,38 @@
-//! Descriptions of damage to one file: torn sectors, and ranges that read wrong.
+//! Descriptions of damage to one file: torn sectors and corrupt ranges.
 
-/// What became of a sector that was on its way when the power failed.
+/// The outcome of a sector that was in flight at a power loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sector {
-    /// It arrived.
+    /// The sector was written.
     There,
-    /// It did not: what was there before is there still.
+    /// The sector was not written and keeps its old contents.
     Missing,
-    /// Half of it did, or something else: bytes made from this number.
+    /// The sector was written partly or wrongly. It holds pseudo-random bytes generated from this
+    /// seed.
     Garbage(u64),
 }
 
-/// How a power loss tears one file: the size of its sectors, and what became of each by number.
+/// How a power loss tears one file: the sector size and the outcome of each sector.
 pub struct Tear<'a> {
-    /// Bytes of a sector.
+    /// The sector size in bytes.
     pub sector: u64,
-    /// The fate of each; asked once for each sector, in ascending order.
+    /// Returns the outcome for a sector number. Called once per sector, in ascending order.
     pub fate: &'a mut dyn FnMut(u64) -> Sector,
 }
 
-/// What came out of a file when its pages were gone.
+/// The damage that became visible in one file when its cached pages were dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Emerged {
     pub damaged: bool,
     pub forgot: bool,
-    /// The lines of the plan whose marks these were, but for those of which the node was told.
+    /// The plan entries that caused the damage, excluding failed fsyncs, which were reported to the
+    /// node.
     pub lines: Vec<usize>,
 }
 
-/// A range that reads as something else than was promised, and the mark behind the change that mended
-/// it: until that change is durable a power loss may bring the harm back.
+/// A range whose contents differ from what was acknowledged as durable. `repaired_at` is the log
+/// position just after the change that overwrote it, if any. Until that change is durable, a power
+/// loss may bring the corruption back.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Harmed {
     pub from: u64,
@@ -38,12 +41,12 @@ pub(super) struct Harmed {
 }
 
 impl Harmed {
-    /// Whether the changes before the mark have mended it.
+    /// Whether a change before `mark` has overwritten this range.
     pub(super) fn mended_by(&self, mark: u64) -> bool {
         self.mended.is_some_and(|mended| mended <= mark)
     }
 
-    /// What is left of it when `from..to` is mended by the changes before the mark.
+    /// Splits this range so that its overlap with `from..to` counts as repaired at `mark`.
     pub(super) fn parts(self, from: u64, to: u64, mark: u64) -> impl Iterator<Item = Harmed> {
         let (a, b) = match self.mended {
             None => (self.from.max(from).min(self.to), self.to.min(to).max(self.from)),

@@ -1,12 +1,11 @@
-//! What faults do to one file beyond taking back what was not synced: syncs that lied or failed,
-//! writes that the device never saw, bytes and sectors that went bad, and sectors that a power loss
-//! tore out of what was on its way.
+//! Fault injection for one file, beyond the loss of unsynced data: lying and failed fsyncs, lost
+//! writes, corrupt bytes, unreadable sectors, and sectors torn by a power loss.
 //!
-//! A lying sync leaves the undo log as it is and remembers up to where it was believed. A failed one
-//! drops its part of the log, as kernels do that mark the pages clean, and notes what the device
-//! really holds there as a latent mark. Tearing goes by sectors of the file: each sector of a
-//! surviving unsynced change is there, missing (as it was before), or garbage. Bytes that were
-//! durable before are never torn, even in a sector that an append shares with them.
+//! A lying fsync leaves the undo log unchanged and records the position up to which it
+//! acknowledged. A failed fsync drops its part of the log, like kernels that mark the pages clean,
+//! and records the device's real contents as latent damage. Tearing works per sector of the file:
+//! each sector of a surviving unsynced change is written, keeps its old contents, or holds garbage.
+//! Bytes that were already durable are never torn, even if an append shares their sector.
 //!
 //! Source: FoundationDB's AsyncFileNonDurable (pages and sectors after a reboot); Rebello et al.,
 //! USENIX ATC 2020 (what file systems do after a failed fsync).
@@ -20,22 +19,22 @@ use crate::model::extents::Cuttings;
 use crate::model::latent::{Cause, Counts, Held, Latent, Shows};
 
 impl Inode {
-    /// Whether anything is marked here.
+    /// Whether the file has any damage, latent or visible.
     pub(super) fn is_harmed(&self) -> bool {
         !(self.latents.is_empty() && self.unreadable.is_empty() && self.harmed.is_empty())
     }
 
-    /// Whether a read of this range finds what a fault harmed and nobody mended.
+    /// Whether this range contains fault damage that has not been overwritten.
     pub fn meets_harm(&self, from: u64, to: u64) -> bool {
         self.harmed.iter().any(|h| h.mended.is_none() && h.from < to && from < h.to)
     }
 
-    /// Whether any read could find such a range, now or after a power loss.
+    /// Whether any read could hit an unreadable or corrupt range, now or after a power loss.
     pub fn is_spoiled(&self) -> bool {
         !(self.unreadable.is_empty() && self.harmed.is_empty())
     }
 
-    /// What mended a range and was not durable counts for nothing any more.
+    /// Marks ranges as corrupt again if the writes that repaired them are not durable.
     pub(super) fn unmend(&mut self) {
         let durable = self.first;
         self.harmed.retain(|harmed| !harmed.mended_by(durable));
@@ -44,7 +43,7 @@ impl Inode {
         }
     }
 
-    /// The range was written anew or cut off.
+    /// Clears the damage in a range that was overwritten or truncated.
     pub(super) fn mend(&mut self, from: u64, to: u64) {
         self.latents.mend(from, to);
         let apart =
@@ -56,19 +55,20 @@ impl Inode {
         self.harmed = harmed.into_iter().flat_map(|h| h.parts(from, to, mark)).collect();
     }
 
-    /// The mark up to which syncs that lied have promised.
+    /// The log position up to which lying fsyncs have acknowledged.
     pub(super) fn promised(&self) -> u64 {
         self.claims.iter().map(|(_, mark)| *mark).max().unwrap_or(0)
     }
 
-    /// A sync up to the mark says Ok, and comes true at `at` unless a power loss comes first.
+    /// Records a lying fsync up to `mark`. Its data becomes durable at `at`, unless a power loss
+    /// comes first.
     pub fn lie(&mut self, mark: u64, at: Time) {
         if mark > self.first {
             self.claims.push((at, mark));
         }
     }
 
-    /// The lies that are due by now come true.
+    /// Makes the data of lying fsyncs durable if their time has come.
     pub fn settle(&mut self, now: Time) {
         let due = self.claims.iter().filter(|(at, _)| *at <= now).map(|(_, mark)| *mark).max();
         if let Some(mark) = due {
@@ -76,14 +76,14 @@ impl Inode {
         }
     }
 
-    /// Unsynced bytes that somebody believes to be durable.
+    /// The number of unsynced bytes that lying fsyncs have acknowledged as durable.
     pub fn believed(&self) -> u64 {
         let promised = self.promised().saturating_sub(self.first) as usize;
         self.log.iter().take(promised).map(Undo::weight).sum()
     }
 
-    /// A sync up to the mark failed: its changes count as clean from now on, and the device holds
-    /// what it held before them.
+    /// Fails an fsync up to `mark`. Its changes count as clean from now on, but the device keeps
+    /// its previous contents.
     pub fn sync_failed(&mut self, mark: u64, cause: Cause) -> Emerged {
         let count = mark.saturating_sub(self.first).min(self.log.len() as u64) as usize;
         self.unmend();
@@ -92,13 +92,13 @@ impl Inode {
             self.first += 1;
             self.forget(undo);
         }
-        // The oldest contents win, so the oldest change goes last.
+        // The oldest contents must win, so the oldest change is applied last.
         for undo in failed.iter().rev() {
             if let Some((at, len, old)) = undo.replaced() {
                 self.put_mark(at, len.min(self.len.saturating_sub(at)), Held::Bytes(old), cause);
             }
         }
-        // What was written since is still to be synced.
+        // Changes made after the mark can still be fsynced, so their ranges are not damaged.
         let since: Vec<_> = self.log.iter().filter_map(Undo::replaced).collect();
         for (at, len, _) in since {
             self.latents.mend(at, at + len);
@@ -106,8 +106,8 @@ impl Inode {
         self.emerge(Shows::Now)
     }
 
-    /// Reads past the page cache: where an fsync failed, the device still has the old contents. Not modelled:
-    /// other latent damage stays hidden, as if it happened only when it shows.
+    /// Reads past the page cache: where an fsync failed, the device still has the old contents.
+    /// Other latent damage stays hidden, as if it occurred only when it becomes visible.
     pub fn read_direct(&mut self, at: u64, len: u64) -> Chunks {
         let cached = self.read(at, len);
         let unwritten = self.latents.unwritten(at, at + cached.len());
@@ -129,7 +129,7 @@ impl Inode {
         stored.into()
     }
 
-    /// The device never sees the last `count` changes.
+    /// Drops the last `count` changes on their way to the device (lost writes).
     pub fn lose_last(&mut self, count: usize, cause: Cause) {
         let from = self.log.len() - count.min(self.log.len());
         let lost: Vec<_> = self.log.range(from..).filter_map(Undo::replaced).collect();
@@ -138,29 +138,29 @@ impl Inode {
         }
     }
 
-    /// Where the last change was, and how long it is.
+    /// The offset and length of the last change, if it is an unsynced write.
     pub fn last_write(&self) -> Option<(u64, u64)> {
         self.log.back().and_then(Undo::replaced).map(|(at, len, _)| (at, len))
     }
 
-    /// Marks a range.
+    /// Records latent damage for a range.
     pub fn put_mark(&mut self, at: u64, len: u64, held: Held, cause: Cause) {
         self.latents.put(Latent { at, len, held, cause });
     }
 
-    /// The bytes that may be damaged such that whoever verifies them can tell: all that is durable,
-    /// or, with the end spared, what several later syncs have followed.
+    /// The length of the prefix in which corruption is detectable by checksums. This is all durable
+    /// data or, with `spare_end`, only data that was followed by several later fsyncs.
     pub fn sound_len(&self, spare_end: bool) -> u64 {
         let sealed = if spare_end { self.seals[0] } else { u64::MAX };
         sealed.min(self.durable_len()).min(self.len)
     }
 
-    /// The line of the plan that made a part of this range unreadable.
+    /// The plan entry that made part of this range unreadable, if any.
     pub fn unreadable(&self, from: u64, to: u64) -> Option<usize> {
         self.unreadable.iter().find(|(a, b, _)| *a < to && from < *b).map(|bad| bad.2)
     }
 
-    /// The pages are gone: what was hidden until then shows.
+    /// Applies the latent damage that becomes visible by `when`, as the cached pages are dropped.
     pub fn emerge(&mut self, when: Shows) -> Emerged {
         let mut out = Emerged::default();
         if self.latents.is_empty() {
@@ -188,7 +188,7 @@ impl Inode {
         out
     }
 
-    /// Tears sectors out of what survived of the unsynced changes.
+    /// Tears sectors of the unsynced changes that survived a power loss.
     pub(super) fn tear(&mut self, tear: Option<&mut Tear<'_>>) {
         let Some(tear) = tear else { return };
         let changes: Vec<_> = self.log.iter().filter_map(Undo::replaced).collect();
@@ -222,11 +222,11 @@ impl Inode {
         }
     }
 
-    /// What the range reads as with some of its bits changed.
+    /// Returns the contents of the range with some bits flipped.
     pub fn flipped(&self, at: u64, len: u64, seed: u64) -> Cuttings {
         let mut bytes = self.read(at, len).to_bytes().to_vec();
         for (byte, noise) in bytes.iter_mut().zip(garbage(seed, len)) {
-            // About every fourth byte, and the first for certain.
+            // Corrupts about every fourth byte. The first byte is always flipped, below.
             *byte ^= if noise % 4 == 0 { noise | 1 } else { 0 };
         }
         if let Some(first) = bytes.first_mut() {
@@ -235,7 +235,7 @@ impl Inode {
         vec![(at, bytes.into())]
     }
 
-    /// A rope as it would stand at an offset.
+    /// Converts the first `len` bytes of a rope to extents that start at `at`.
     pub fn placed(at: u64, rope: &Chunks, len: u64) -> Cuttings {
         let mut out = Cuttings::new();
         let mut here = at;
@@ -248,7 +248,7 @@ impl Inode {
 }
 
 impl Undo {
-    /// Of a write, its first bytes only.
+    /// Shortens the record of a write to its first `len` bytes.
     pub(super) fn cut_to(self, len: u64) -> Undo {
         match self {
             Undo::Append { at, .. } => Undo::Append { at, len },
@@ -260,7 +260,7 @@ impl Undo {
         }
     }
 
-    /// Range and former contents of a write; `None` for a change of length.
+    /// The offset, length and previous contents of a write, or `None` for a change of length.
     fn replaced(&self) -> Option<(u64, u64, Cuttings)> {
         match self {
             Undo::Append { at, len } => Some((*at, *len, Cuttings::new())),
@@ -270,7 +270,7 @@ impl Undo {
     }
 }
 
-/// Bytes made from a number (splitmix64).
+/// Generates `len` pseudo-random bytes from `seed` (splitmix64).
 fn garbage(seed: u64, len: u64) -> Bytes {
     let mut state = seed;
     let word = move || {
