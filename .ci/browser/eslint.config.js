@@ -1,4 +1,4 @@
-// The usual rules, and no way for text to become markup.
+// The recommended rules, and a ban on the DOM APIs that parse text as markup.
 import js from "@eslint/js";
 import globals from "globals";
 

@@ -1,5 +1,5 @@
-// What tests of pages share. `report` writes a page, and `visit` is a test of it, which also fails if the page
-// asks for anything or complains. `looks` is what holds for every page, and leaves screenshots.
+// Helpers for testing HTML reports. `report` writes a report. `visit` defines a test of it, which also fails on
+// any network request, console message or script error. `looks` runs the common checks and saves screenshots.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
@@ -8,13 +8,13 @@ import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { chromium } from "playwright-core";
 
-/** Text that would do something if a page took it for markup. */
+/** Text that logs a console error if a page interprets it as markup. */
 export const MARKUP = "</script><img src=x onerror=console.error(1)>";
 
 export const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ["--disable-gpu"] });
 after(() => browser.close());
 
-/** A path at which there is nothing yet. */
+/** Returns a path under target/pages, after removing anything that is there. */
 export function scratch(name) {
   const place = path.resolve("target/pages", name);
   fs.rmSync(place, { recursive: true, force: true });
@@ -22,14 +22,14 @@ export function scratch(name) {
   return place;
 }
 
-/** Runs the program, which is to end with this code, with the words of a line and then with more. */
+/** Runs wavetank with the words of `line` followed by `more`, asserts that it exits with `code`, and returns stdout. */
 export function wavetank(code, line, ...more) {
   const done = spawnSync("target/release/wavetank", [...line.split(" "), ...more], { encoding: "utf8" });
   assert.equal(done.status, code, `${line}\n${done.error ?? done.stdout + done.stderr}`);
   return done.stdout;
 }
 
-/** The file that such a command writes with `--report`. */
+/** Runs wavetank with `--report`, and returns the path of the report. */
 export function report(name, code, line, ...more) {
   const file = scratch(`${name}.html`);
   wavetank(code, line, ...more, "--report", file);
@@ -58,7 +58,7 @@ export function visit(name, file, body) {
 }
 
 export function looks(file, more = () => {}) {
-  visit(`${path.basename(file)} is small, has two schemes and fits a narrow window`, file, async (page) => {
+  visit(`${path.basename(file)} is small, has two colour schemes and fits a narrow window`, file, async (page) => {
     assert.ok(fs.statSync(file).size < 2e6);
     const grounds = new Set();
     for (const colorScheme of ["dark", "light"]) {

@@ -1,5 +1,5 @@
-// The file of `run --perfetto`, opened in Perfetto and asked about in SQL. Perfetto's files are handed to the
-// browser from the disk, and whatever else it asks for is refused.
+// Opens the output of `run --perfetto` in Perfetto and queries it with SQL. Perfetto's own files are served from
+// disk, and all other requests are blocked.
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import path from "node:path";

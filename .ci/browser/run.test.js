@@ -1,4 +1,4 @@
-// The page of a run, used as people use it.
+// Tests the HTML report of a run through keyboard and mouse input.
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { MARKUP, drawn, looks, report, scratch, visit } from "./harness.js";
@@ -13,13 +13,13 @@ async function press(page, keys) {
   await drawn(page);
 }
 
-/** What is shown, in seconds. */
+/** Returns the start and length of the visible range, in seconds. */
 async function stretch(page) {
   const [, length, unit, from] = /(\S+) (\S+) from (.+) s/.exec(await page.textContent("#stretch"));
   return { from: Number(from.replace(" ", "")), length: length * { s: 1, ms: 1e-3, µs: 1e-6 }[unit] };
 }
 
-/** A point of the window at which the picture has a line of the story with this text. */
+/** Returns the window coordinates at which the diagram shows the timeline event with this text. */
 const spot = (page, text) => page.evaluate((text) => {
   const box = window.sheet.lanes.canvas.getBoundingClientRect();
   const has = (x, y) => [window.sheet.lanes.thingAt(x, y)].some((thing) => thing?.told && thing.text === text);
@@ -30,14 +30,14 @@ const spot = (page, text) => page.evaluate((text) => {
 
 looks(failing);
 
-visit("the votes that broke the claim are followed to their causes by keys", failing, async (page) => {
+visit("keyboard shortcuts trace the violating votes to their causes", failing, async (page) => {
   // Which hosts take part depends on the seed.
   const violation = /(n\d) voted for (n\d) and, after its power loss, for (n\d) \(term (\d+)\)/;
   const [, voter, before, after, term] = violation.exec(await page.textContent("header"));
   const [first, second] = [before, after].map((candidate) => `${voter} votes ${candidate}, term ${term}`);
   const answer = `${voter} vote to ${before}`;
   assert.equal(await chosen(page), second);
-  assert.ok((await page.textContent("#details")).includes(after === voter ? `because ofa timer of ${voter}` : `${after} vote to ${voter}`));
+  assert.ok((await page.textContent("#details")).includes(after === voter ? `caused bya timer on ${voter}` : `${after} vote to ${voter}`));
   for (const [keys, want] of [["v", "one_vote_per_term violated"], ["k", second]]) {
     await press(page, keys);
     assert.equal(await chosen(page), want, keys);
@@ -47,7 +47,7 @@ visit("the votes that broke the claim are followed to their causes by keys", fai
   assert.equal(await chosen(page), first);
   await press(page, "c");
   assert.equal(await chosen(page), `${before} vote to ${voter}`);
-  assert.match(await page.textContent("#details"), new RegExp(`led to.*votes ${before}.*vote to ${before}.*sync .*cut off`));
+  assert.match(await page.textContent("#details"), new RegExp(`led to.*votes ${before}.*vote to ${before}.*fsync .*interrupted`));
   await press(page, "f");
   await page.screenshot({ path: scratch("run-cause.png") });
   await press(page, "e");
@@ -59,10 +59,10 @@ visit("the votes that broke the claim are followed to their causes by keys", fai
   await press(page, "K K K K K K J");
   assert.match(await chosen(page), /^n2 /);
   await press(page, "?");
-  assert.match(await page.textContent("dialog[open]"), /the message that caused it/);
+  assert.match(await page.textContent("dialog[open]"), /the message that caused the selection/);
 });
 
-visit("keys, wheel and dragging move the picture, and the address brings it back", failing, async (page) => {
+visit("keys, wheel and dragging move the view, and the URL restores it", failing, async (page) => {
   await press(page, "0");
   const [all, before] = [await stretch(page), await pixels(page)];
   await press(page, "+ + + -");
@@ -86,7 +86,7 @@ visit("keys, wheel and dragging move the picture, and the address brings it back
   assert.deepEqual(await stretch(page), last);
 });
 
-visit("story and picture lead to each other", failing, async (page) => {
+visit("the timeline and the diagram share their selection", failing, async (page) => {
   await press(page, "f");
   const [before, line] = [await stretch(page), page.locator("#list .row", { hasText: "candidate" }).first()];
   await line.click();
@@ -100,12 +100,12 @@ visit("story and picture lead to each other", failing, async (page) => {
   assert.equal(await line.getAttribute("aria-current"), "true");
 });
 
-visit("lost messages are found, and filter and scheme change the picture", failing, async (page) => {
+visit("search finds lost messages, and the filter and colour scheme change the diagram", failing, async (page) => {
   await page.keyboard.type("/message LOST\n");
-  assert.match(await page.textContent("#listed"), /^[1-9][\d ]* found/);
+  assert.match(await page.textContent("#listed"), /^[1-9][\d,]* found/);
   assert.match(await page.textContent("#details"), /lost: /);
   await press(page, "Escape 0");
-  assert.equal(await page.textContent("#listed"), "story");
+  assert.equal(await page.textContent("#listed"), "timeline");
   for (const keys of ["m m", "d d"]) {
     const before = await pixels(page);
     await press(page, keys);
@@ -116,12 +116,12 @@ visit("lost messages are found, and filter and scheme change the picture", faili
 });
 
 looks(report("long", 0, "run leader_crash"), async (page) => {
-  assert.match(await page.textContent("#left-out"), /Left out.* of [\d ]+ messages/);
+  assert.match(await page.textContent("#left-out"), /Omitted.* of [\d,]+ messages/);
 });
 looks(report("broker", 0, "run broker_crash_keeps_acked --no-cure"));
 looks(report("grid", 0, "run sim/tests/grid.toml --no-cure"));
 
-// A program that prints markup, under a title of markup.
+// A program that prints markup, in a scenario whose title contains markup.
 const [program, scenario] = [scratch("prints.py"), scratch("prints.toml")];
 const example = (name) => fs.readFileSync(`sim/examples/programs/${name}`, "utf8");
 fs.writeFileSync(program, example("files_synced.py").replace("\n", `\nprint("${MARKUP}", flush=True)\n`), { mode: 0o755 });
@@ -138,10 +138,10 @@ fs.writeFileSync(scratch("stale.sh"), [1, 2].map((n) => `echo '{"f": "write", "k
 fs.writeFileSync(stale, `title = "A stale read"\nprofile = "ssd_lan"\n[cluster]\nhosts = 1\nprogram = "sleep 1000"\n`
   + `[[workload]]\nkind = "program"\nrun = "sh {here}/stale.sh"\ncount = 1\n`);
 
-visit("a program's page opens on the operations of its violation, without Raft's roles", report("stale", 1, "run", stale), async (page) => {
+visit("a program's report opens on the operations of its violation, without Raft's roles", report("stale", 1, "run", stale), async (page) => {
   assert.equal(await chosen(page), `c1 completes read "k" -> 1`);
   assert.deepEqual(await page.evaluate(() => window.sheet.run.suspects.map((op) => op.end)), ["involved", "involved", "impossible"]);
   assert.ok((await stretch(page)).length < 0.5);
   const legend = await page.textContent(".legend");
-  assert.ok(legend.includes("shows the violation") && !legend.includes("leader"), legend);
+  assert.ok(legend.includes("involved in the violation") && !legend.includes("leader"), legend);
 });

@@ -1,4 +1,4 @@
-// The pages of study, tune and compare, used as people use them.
+// Tests the HTML reports of `study`, `tune` and `compare` through keyboard input.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { MARKUP, looks, report, scratch, visit } from "./harness.js";
@@ -8,7 +8,7 @@ const study = report("study", 0, line, "--out", scratch("study"));
 
 looks(study);
 
-visit("cells sort by time and not by letters, and keys go through the front", study, async (page) => {
+visit("cells sort by duration, not alphabetically, and arrow keys move through the plot", study, async (page) => {
   await page.getByRole("button", { name: "election_timeout" }).press("Enter");
   const sorted = await page.locator(".table td:nth-child(2)").allTextContents();
   assert.deepEqual([...new Set(sorted)], ["150ms..300ms", "300ms..600ms", "1s..2s"]);
@@ -21,7 +21,7 @@ visit("cells sort by time and not by letters, and keys go through the front", st
 
 const varied = ["--vary", "hosts=3", `title=">${MARKUP}`, "--out", scratch("varied")];
 
-visit("a value of markup stays text", report("varied", 0, "study leader_crash --seeds 0..1", ...varied), async (page) => {
+visit("markup in a value is escaped", report("varied", 0, "study leader_crash --seeds 0..1", ...varied), async (page) => {
   for (const place of ["figcaption", ".heat", ".table"]) assert.ok((await page.textContent(place)).includes(MARKUP));
 });
 
@@ -31,7 +31,7 @@ looks(report("tune", 0, "tune --for tikv --rate 10/s --seeds 0..3", "--out", scr
   assert.match(await page.evaluate(() => navigator.clipboard.readText()), /^\[raftstore\]\nraft-base-tick-interval = /);
 });
 
-// Whether a figure misses its aim is the machine's matter.
+// Whether `compare` meets its targets depends on the host, so exit code 5 is accepted too.
 const compared = scratch("compare.html");
 const small = "compare --runs 2 --kills 2 --steady 2s --slower-syncs 0ms --slower-links 0ms --report".split(" ");
 const done = spawnSync("target/release/wavetank", [...small, compared], { encoding: "utf8" });

@@ -1,4 +1,4 @@
-// The page of a sweep, used as people use it.
+// Tests the HTML report of a sweep through keyboard input.
 import assert from "node:assert/strict";
 import { MARKUP, looks, report, scratch, visit, wavetank } from "./harness.js";
 
@@ -6,7 +6,7 @@ const failing = report("sweep", 1, "sweep swarm --seeds 0..14 --plant ack_before
 
 looks(failing);
 
-visit("failures sort by number, and a copied command shows its failure", failing, async (page) => {
+visit("failures sort by number, and a copied command reproduces its failure", failing, async (page) => {
   const kind = page.locator("article").first();
   const seeds = async () => (await kind.locator("td:first-child").allTextContents()).map(Number);
   const before = await seeds();
@@ -25,6 +25,6 @@ visit("failures sort by number, and a copied command shows its failure", failing
 
 const titled = report("titled", 0, "sweep leader_crash --seeds 0..2", "--out", scratch("titled"), "--set", `title=${MARKUP}`);
 
-visit("a title of markup stays text", titled, async (page) => {
+visit("markup in a title is escaped", titled, async (page) => {
   assert.ok((await page.textContent("main")).includes(MARKUP));
 });

@@ -1,5 +1,6 @@
-//! The output of `cause` and `run --why`: for each instant, the share of branches that fail, as a bar with its
-//! 95% confidence interval; then the events between the two instants where that share climbs most.
+//! The output of `cause` and `run --why`. For each branch time, a bar shows the fraction of
+//! branches that fail, with its 95% confidence interval. The events of the interval in which that
+//! fraction rises most are listed below.
 
 use host::unit::show;
 use kernel::cause::{CauseResult, Rung, Stopped, knee};
@@ -12,9 +13,9 @@ use crate::table::{row, table};
 use crate::terminal::Paint;
 use crate::text::instant;
 
-/// Characters of a full bar.
+/// The width of a full bar, in characters.
 const BAR: usize = 40;
-/// Lines of what happened around the knee.
+/// The maximum number of events listed for the deciding interval.
 const LINES: usize = 12;
 
 /// The output of `cause`.
@@ -27,39 +28,45 @@ pub fn text(result: &CauseResult, outcome: &Outcome, changes: &Changes) -> Strin
 pub fn why(result: Option<&CauseResult>, outcome: &Outcome) -> String {
     match result {
         Some(result) => format!("\nwhy\n{}", ladder(result, outcome, Paint::stdout())),
-        None => "\nwhy\n  nothing was violated\n".to_string(),
+        None => "\nwhy\n  no check was violated\n".to_string(),
     }
 }
 
-/// The ladder, the knee, and what happened there.
+/// Renders the failure rate at each branch time, followed by the events in the deciding interval.
 fn ladder(result: &CauseResult, outcome: &Outcome, paint: Paint) -> String {
     let mut text = format!(
-        "  {} is violated at {} s. Of the branches that leave the run at an \
-         instant, so many fail alike:\n\n",
+        "  {} is violated at {} s. Each row reruns the seed with different random choices\n  \
+         from that time on, and counts the branches that fail in the same way:\n\n",
         result.check,
         instant(result.violated_at)
     );
     let knee = knee(&result.ladder);
-    let mut rows = vec![row(["from", "fail", "95 %", &scale()])];
+    let mut rows = vec![row(["branch at", "failed", "95% CI", &scale()])];
     for (i, rung) in result.ladder.iter().enumerate() {
         let (share, low, high) = rung.share();
-        let interval = format!("{:.0}..{:.0} %", low * 100.0, high * 100.0);
-        let mark =
-            if knee.is_some_and(|(low, _)| low == i) { "  <- decided from here" } else { "" };
+        let interval = format!("{:.0}..{:.0}%", low * 100.0, high * 100.0);
+        let mark = if knee.is_some_and(|(low, _)| low == i) {
+            "  <- deciding interval starts"
+        } else {
+            ""
+        };
         let fails = format!("{} of {}", rung.failed, rung.runs);
         rows.push(row([&instant(rung.at), &fails, &interval, &(bar(share, low, high) + mark)]));
     }
     text.push_str(&table(rows, 4, None));
     match knee.map(|(i, j)| (result.ladder[i].at, result.ladder[j].at)) {
         None => text.push_str(&match result.stopped {
-            Some(stopped) => explain(stopped, "before it found the deciding instant"),
-            None => "\n  No instant decides it: the share climbs by no more than chance allows.\n"
-                .to_string(),
+            Some(stopped) => explain(stopped, "before it found the deciding interval"),
+            None => {
+                "\n  No deciding interval: the failure rate does not rise significantly at any \
+                 time.\n"
+                    .to_string()
+            }
         }),
         Some((from, to)) => {
             let a = instant(from);
             let b = instant(to);
-            text.push_str(&format!("\n  Between {a} and {b} s\n"));
+            text.push_str(&format!("\n  Events between {a} and {b} s\n"));
             text.push_str(&happened(outcome, from, to, paint));
             text.extend(result.stopped.map(|s| explain(s, "before it had narrowed this interval")));
         }
@@ -67,7 +74,7 @@ fn ladder(result: &CauseResult, outcome: &Outcome, paint: Paint) -> String {
     text
 }
 
-/// Why the search ended early. `consequence` says what the result lacks.
+/// Explains why the search ended early. `consequence` completes the sentence.
 fn explain(stopped: Stopped, consequence: &str) -> String {
     match stopped {
         Stopped::Interrupted => format!("\n  The search was interrupted {consequence}.\n"),
@@ -81,10 +88,11 @@ fn explain(stopped: Stopped, consequence: &str) -> String {
 }
 
 fn scale() -> String {
-    format!("0{:>1$}", "100 %", BAR + 3)
+    format!("0{:>1$}", "100%", BAR + 3)
 }
 
-/// The share as `#`, and its interval as `-` around it.
+/// Draws the fraction as a bar of `#`. The confidence interval is `+` inside the bar and `-` beyond
+/// it.
 fn bar(share: f64, low: f64, high: f64) -> String {
     let place = |x: f64| ((x * BAR as f64).round() as usize).min(BAR);
     let full = place(share);
@@ -99,15 +107,19 @@ fn bar(share: f64, low: f64, high: f64) -> String {
     format!("|{}|", (0..BAR).map(cell).collect::<String>())
 }
 
-/// The last lines of the story in that stretch.
+/// Renders the last events between `from` and `to`.
 fn happened(outcome: &Outcome, from: u64, to: u64, paint: Paint) -> String {
     let there: Vec<_> =
         outcome.trace.iter().filter(|l| l.at >= from && l.at <= to).cloned().collect();
     if there.is_empty() {
-        return "    nothing that a story tells\n".to_string();
+        return "    no events were recorded in this interval\n".to_string();
     }
     let most = there.len().saturating_sub(LINES);
-    let left = if most > 0 { format!("    .. {most} lines before\n") } else { String::new() };
+    let left = if most > 0 {
+        format!("    ... {}\n", host::human::counted(most, "earlier events"))
+    } else {
+        String::new()
+    };
     left + &story::render_all(&there[most..], paint)
 }
 
@@ -154,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bars_show_share_and_interval() {
+    fn bars_show_fraction_and_interval() {
         assert_eq!(bar(0.0, 0.0, 0.0), format!("|{}|", " ".repeat(BAR)));
         assert_eq!(bar(1.0, 1.0, 1.0), format!("|{}|", "#".repeat(BAR)));
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Charts of studies, independent of where they are shown.
+//! Charts for studies, shared by the terminal, SVG and HTML output.
 
 pub mod axis;
 pub mod heat;

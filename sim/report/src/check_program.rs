@@ -11,18 +11,21 @@ use crate::table::table;
 pub fn text(path: &Path, report: &Report) -> String {
     let shown = path.display();
     let libraries = report.files.len() - 1;
-    let mut text =
-        format!("{shown}: {} imported functions, {libraries} libraries\n", report.functions);
+    let mut text = format!(
+        "{shown}: {}, {}\n",
+        host::human::counted(report.functions, "imported functions"),
+        host::human::counted(libraries, "libraries")
+    );
     if report.gaps.is_empty() {
-        text += "  every system call that was found in them has an answer\n";
+        text += "  no unsupported syscalls found\n";
     } else {
-        text += "  system calls that it may make and that have no answer:\n";
+        text += "  unsupported syscalls that the program may make:\n";
         let rows = report.gaps.iter().map(|gap| {
-            let by = gap.by.as_ref().map_or("by itself".to_string(), |by| format!("by {by}()"));
+            let by = gap.by.as_ref().map_or("directly".to_string(), |by| format!("via {by}()"));
             vec![gap.call.to_string(), by, gap.file.display().to_string()]
         });
         text += &table(rows.collect(), 4, None);
-        text += "  a program can often do without; a run in which one is made is no pass\n";
+        text += "  programs often never make these calls; a run that makes one does not pass\n";
     }
     text
 }

@@ -14,25 +14,26 @@ use crate::text::{grouped, instant};
 pub fn text([a, b]: [&str; 2], result: &DiffResult) -> String {
     let [total_a, total_b] = result.totals.map(grouped);
     match &result.parting {
-        None => format!("A  {a}\nB  {b}\n  the same, all {total_a} entries\n"),
+        None => format!("A  {a}\nB  {b}\n  identical: all {total_a} entries match\n"),
         Some(parting) => {
             format!("A  {a}, {total_a} entries\nB  {b}, {total_b} entries\n{}", divergence(parting))
         }
     }
 }
 
-/// Where two runs diverge.
+/// Renders the point at which two runs diverge.
 pub(crate) fn divergence(parting: &Parting) -> String {
     let [a, b] = &parting.first;
     let number = a.as_ref().or(b.as_ref()).map_or(0, |e| e.number);
     let at = [a, b].into_iter().flatten().map(|e| e.at).min().unwrap_or(0);
-    let mut text = format!("  they part at entry {}, {} s\n", grouped(number), exactly(at));
+    let mut text =
+        format!("  the runs diverge at entry {}, at {} s\n", grouped(number), exactly(at));
     let line = |mark: &str, e: &Entry| row([mark, &exactly(e.at), &e.host, &e.text]);
     let mut rows = Vec::new();
     for (mark, entry) in ["A", "B"].iter().zip([a, b]) {
         rows.push(match entry {
             Some(entry) => line(mark, entry),
-            None => row([mark, "", "", "(has ended)"]),
+            None => row([mark, "", "", "(run has ended)"]),
         });
     }
     text.push_str(&table(rows, 4, None));
@@ -46,7 +47,8 @@ pub(crate) fn divergence(parting: &Parting) -> String {
     text
 }
 
-/// Seconds to the nanosecond, for runs may part by less than a microsecond.
+/// Formats a time in seconds with nanosecond precision, because runs may differ by less than a
+/// microsecond.
 fn exactly(ns: u64) -> String {
     format!("{} {:03}", instant(ns), ns % 1_000)
 }

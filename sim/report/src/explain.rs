@@ -1,8 +1,8 @@
-//! The output of `explain`: what a word means and which parameters it takes. All of it comes from where the word is
-//! declared; nothing is said twice.
+//! The output of `explain`: what a name means and which parameters it takes. Descriptions are read
+//! from the declarations, not repeated here.
 //!
-//! A word that means several things, as an event and a setting of the same name, is explained as each of
-//! them. A word that is none is wrong usage, and the answer names the nearest ones.
+//! A name with several meanings, such as an event and a setting, gets an entry for each. An unknown
+//! name is a usage error that suggests similar names.
 
 use std::collections::BTreeSet;
 
@@ -24,45 +24,47 @@ use crate::glossary::{KINDS, Meaning};
 use crate::table::{row, short, table, wrapped};
 use crate::terminal::Paint;
 
-/// How many words an unknown one may have meant.
+/// The maximum number of suggestions for an unknown name.
 const NEAREST_MAX: usize = 5;
 
-/// Whom a fault's `on` may select, as `Selector` says it.
+/// The keywords that a fault's `on` accepts (see `Selector`), with their descriptions.
 static SELECTORS: [(&str, &str); 7] = [
     (
         "leader",
-        "The host that says it leads, latest; nobody if none does. Of brokers that is the controller: \
-         whoever leads a partition is `there` at an event of its leader's, such as `produce_acked`.",
+        "The host that most recently reported itself as leader, or no host if none does. In a \
+         broker cluster this is the controller. To target a partition leader, use `there` with \
+         an event that the leader emits, such as `produce_acked`.",
     ),
-    ("follower", "A live host that does not lead, drawn."),
-    ("one", "A live host, drawn."),
-    ("minority", "Less than half of the hosts, drawn, as many as possible."),
-    ("majority", "More than half of the hosts, drawn, as few as possible."),
-    ("each", "Every live host at once."),
-    ("there", "The host on which the event happened that the fault waited for."),
+    ("follower", "A random live host that is not the leader."),
+    ("one", "A random live host."),
+    ("minority", "A random set of hosts: the largest that is less than half of them."),
+    ("majority", "A random set of hosts: the smallest that is more than half of them."),
+    ("each", "All live hosts, at the same time."),
+    ("there", "The host that emitted the event which triggered the fault."),
 ];
 
-/// What rows of reports are labelled with.
+/// The labels of the claims in published reports, by category.
 static CLAIM_WORDS: [(&str, &[Meaning]); 3] = [
     ("role of a claim", &Role::WORDS),
-    ("verdict on a claim", &Verdict::WORDS),
-    ("provenance of a report's figure", &Provenance::WORDS),
+    ("verdict of a claim", &Verdict::WORDS),
+    ("provenance of a published value", &Provenance::WORDS),
 ];
 
-/// What is said of a word.
+/// One meaning of a name.
 #[derive(Clone, Default)]
 struct Entry {
     kind: String,
     word: &'static str,
     about: String,
     fields: Vec<Field>,
-    /// Below all that.
+    /// Extra text, printed after the parameters.
     more: String,
 }
 
-/// Every meaning of the word `asked`; an error with suggestions if it has none.
+/// Renders every meaning of the name `query`. If the name is unknown, returns an error with
+/// suggestions.
 pub fn text(session: &Session, asked: &str) -> Result<String, Error> {
-    // As it is printed, or as `show` and messages have it: a key with its table before it.
+    // Also accept the `table.key` form that `show` and error messages print.
     let typed = match asked.rsplit_once('.') {
         Some((table, key)) if !table.ends_with('.') && !is_toml(asked) => key,
         _ => asked,
@@ -93,12 +95,12 @@ pub fn text(session: &Session, asked: &str) -> Result<String, Error> {
         let keys = owners(session.registry).into_iter().flat_map(|owner| owner.1);
         all.extend(keys.map(|key| key.name));
         all.extend(names.iter().chain(&studies).chain(&profiles).map(String::as_str));
-        return Err(Error::usage(format!("there is no word `{word}`; {}", meant(word, all))));
+        return Err(Error::usage(format!("unknown name `{word}`; {}", meant(word, all))));
     }
     Ok(text)
 }
 
-/// What to try instead of a word that is none: the nearest ones first.
+/// Returns a hint for an unknown name, with the most similar known names first.
 fn meant(word: &str, mut words: Vec<&str>) -> String {
     let mut near = Vec::new();
     while let Some(next) = nearest(word, words.iter().copied())
@@ -110,13 +112,14 @@ fn meant(word: &str, mut words: Vec<&str>) -> String {
     let longer = longer(word, words).into_iter().map(|w| format!("`{w}`"));
     near.extend(longer.take(NEAREST_MAX.saturating_sub(near.len())));
     match near.as_slice() {
-        [] => "`list` names the words there are".to_string(),
+        [] => "run `list` to see the available names".to_string(),
         [one] => format!("did you mean {one}?"),
         [many @ .., last] => format!("did you mean {} or {last}?", many.join(", ")),
     }
 }
 
-/// Whatever takes settings: what it is called, and its settings.
+/// Returns everything that has settings (nodes, workloads, faults and scenario tables), as labels
+/// with their settings.
 fn owners(registry: &Registry) -> Vec<(String, Vec<Field>)> {
     let nodes = registry.nodes.iter().map(|w| (w.word, &w.fields));
     let nodes = nodes.map(|(word, fields)| (format!("`{word}`"), fields.clone()));
@@ -128,18 +131,18 @@ fn owners(registry: &Registry) -> Vec<(String, Vec<Field>)> {
     nodes.chain(loads).chain(faults).chain(tables).collect()
 }
 
-/// A table of a scenario, as one speaks of it.
+/// Returns the label of a scenario table, for use after "a setting of".
 fn place(table: &str) -> String {
     match table {
         "" => "every scenario".to_string(),
         "fault" => "every fault".to_string(),
-        "when" => "the `when` of a fault".to_string(),
+        "when" => "a fault's `when`".to_string(),
         "workload" | "claim" => format!("every `[[{table}]]`"),
         name => format!("`[{name}]`"),
     }
 }
 
-/// The word as a setting of whatever takes it; those of which it says the same share an entry.
+/// Renders each setting named `word`. Owners with identical descriptions of it share one entry.
 fn settings(registry: &Registry, word: &str, paint: Paint) -> Vec<String> {
     let mut found: Vec<(Field, Vec<String>)> = Vec::new();
     for (owner, fields) in owners(registry) {
@@ -162,7 +165,7 @@ fn alike(a: &Field, b: &Field) -> bool {
     key(a) == key(b)
 }
 
-/// The registry's words.
+/// Returns the entries for nodes, injected bugs, workloads, faults, checks and metrics.
 fn entries(registry: &'static Registry) -> Vec<Entry> {
     let mut all = Vec::new();
     for node in &registry.nodes {
@@ -170,8 +173,11 @@ fn entries(registry: &'static Registry) -> Vec<Entry> {
         let more = promised(node);
         all.push(Entry { fields, more, ..plain("node", node.word, node.about) });
         all.extend(node.plants.iter().map(|(plant, about)| {
-            let about = format!("{about}. A deliberate defect of node `{}`.", node.word);
-            plain("plant", plant, &about)
+            let about = format!(
+                "{about}. A deliberate defect in node `{}`; enable it with --plant.",
+                node.word
+            );
+            plain("injected bug", plant, &about)
         }));
     }
     for load in &registry.workloads {
@@ -179,43 +185,48 @@ fn entries(registry: &'static Registry) -> Vec<Entry> {
         all.push(Entry { fields, ..plain("workload", load.word, load.about) });
     }
     for fault in &registry.faults {
-        let common = tables().into_iter().find(|(name, _)| *name == "fault").expect("a table").1;
+        let common = tables()
+            .into_iter()
+            .find(|(name, _)| *name == "fault")
+            .expect("scenarios have a `fault` table")
+            .1;
         let common: Vec<Field> = common.into_iter().filter(|f| f.name != "kind").collect();
-        let more = format!("\n  every fault also takes\n{}", parameters(&common));
+        let more = format!("\n  settings of every fault\n{}", parameters(&common));
         let fields = fault.fields.clone();
         all.push(Entry { fields, more, ..plain("fault", fault.word, fault.about) });
     }
     for check in &registry.checks {
         let kind = format!("check, {}", check.claim.word());
-        // A check that must have an argument says so, with an example, when it gets none.
+        // A check that requires an argument fails without one, and its error includes an example.
         let why = (check.make)(None).err();
         let more = why.map_or(String::new(), |why| format!("\n  argument: {why}\n"));
         all.push(Entry { more, ..plain(&kind, check.word, check.about) });
     }
     all.extend(registry.measures.iter().map(|(name, meaning)| {
-        let use_of = "A scenario prints it first under [measure] columns, and may compare it under \
-                      [shows] symptoms.";
-        plain("measure", name, &format!("{meaning} {use_of}"))
+        let use_of = "List it under [measure] columns to print it first, or compare it with a value under \
+             [shows] symptoms.";
+        plain("metric", name, &format!("{meaning} {use_of}"))
     }));
     all
 }
 
-/// A word of which there is only a sentence to be said.
+/// Creates an entry that has only a description.
 fn plain(kind: &str, word: &'static str, about: &str) -> Entry {
     let kind = kind.to_string();
     let about = about.to_string();
     Entry { kind, word, about, ..Entry::default() }
 }
 
-/// Words that scenarios, profiles and pages use beside those of the registry.
+/// Returns the entries for events, kinds of CPU work, selectors, glossary terms and scenario
+/// tables.
 fn others(registry: &'static Registry) -> Vec<Entry> {
     let mut all = Vec::new();
     for (who, words) in events(registry) {
         let who = who.join(", ");
         all.extend(words.into_iter().map(|word| {
             let about = format!(
-                "Something that happens, recorded by {who}; a fault can wait for it: when = {{ event = \
-                 \"{word}\", nth = 1, after = \"1ms\" }}."
+                "An event emitted by {who}. To trigger a fault on it, write when = \
+                 {{ event = \"{word}\", nth = 1, after = \"1ms\" }}."
             );
             plain("event", word, &about)
         }));
@@ -223,38 +234,43 @@ fn others(registry: &'static Registry) -> Vec<Entry> {
     all.extend(registry.calibrations.iter().map(|work| {
         let kind = work.kind;
         let about = work.about;
-        let about =
-            format!("{about} A profile prices it under [cost.{kind}]; `calibrate` measures it.");
+        let about = format!(
+            "{about} A profile sets its cost under [cost.{kind}]; `calibrate` measures it."
+        );
         plain("kind of work", kind, &about)
     }));
     all.extend(SELECTORS.iter().map(|(word, about)| {
-        plain("selector", word, &format!("{about} A fault says it as on = \"{word}\"."))
+        plain("selector", word, &format!("{about} In a fault, write on = \"{word}\"."))
     }));
     for (kind, words) in CLAIM_WORDS.iter().chain(KINDS) {
         all.extend(words.iter().map(|(word, about)| plain(kind, word, about)));
     }
     for (name, fields) in tables().into_iter().filter(|(name, _)| !name.is_empty()) {
-        all.push(Entry { fields, ..plain("table of a scenario", name, "It takes these keys.") });
+        all.push(Entry {
+            fields,
+            ..plain("scenario table", name, "The table accepts these keys.")
+        });
     }
     all
 }
 
-/// The plants of a node, and what is checked of it unasked.
+/// Renders a node's injected bugs and default checks.
 fn promised(node: &registry::Word<Boot>) -> String {
     let mut text = String::new();
     if !node.plants.is_empty() {
         let rows = node.plants.iter().map(|(p, about)| row([p, about])).collect();
-        text.push_str(&format!("\n  plants\n{}", table(rows, 4, None)));
+        text.push_str(&format!("\n  injected bugs (--plant)\n{}", table(rows, 4, None)));
     }
     if !node.promises.is_empty() {
         let promises = wrapped(&node.promises.join(", "), 4, 100);
-        let when = "where a scenario names neither an `always` nor an `eventually`";
-        text.push_str(&format!("\n  checked {when}\n{promises}"));
+        let when = "if a scenario lists no `always` or `eventually` checks";
+        text.push_str(&format!("\n  default checks, {when}\n{promises}"));
     }
     text
 }
 
-/// The events that a fault can wait for, by who records them: nodes may share some.
+/// Returns the events that can trigger a fault, as (emitters, event names). Events with the same
+/// emitters form one group.
 pub(crate) fn events(registry: &'static Registry) -> Vec<(Vec<&'static str>, Vec<&'static str>)> {
     let mut groups = Vec::<(Vec<&str>, Vec<&str>)>::new();
     let mut seen = BTreeSet::new();
@@ -284,7 +300,7 @@ impl Entry {
 }
 
 fn parameters(fields: &[Field]) -> String {
-    let mut rows = vec![row(["name", "kind", "default", "allowed", "meaning"])];
+    let mut rows = vec![row(["name", "type", "default", "allowed", "meaning"])];
     for f in fields {
         let default = if f.default.is_empty() { "-" } else { f.default };
         let allowed = f.allowed.replace('|', " ");
@@ -306,14 +322,17 @@ fn scenario(s: &Scenario, paint: Paint) -> String {
     text.push_str(&wrapped(&s.head.about.0, 2, 100));
     let checks: Vec<&str> = s.checks.iter().map(|c| c.text.as_str()).collect();
     let mut rows = vec![
-        vec!["node".to_string(), format!("{}, {} hosts", s.cluster.node.0, s.cluster.hosts)],
+        vec![
+            "node".to_string(),
+            format!("{}, {}", s.cluster.node.0, host::human::counted(s.cluster.hosts, "hosts")),
+        ],
         row(["profile", &s.head.profile.0]),
         row(["checks", wrapped(&checks.join(", "), 0, 88).trim_end()]),
     ];
     if let Some(shows) = &s.shows {
         let symptoms: Vec<&str> = shows.symptoms.iter().map(|x| x.0.as_str()).collect();
         rows.push(row(["shows", &symptoms.join(", ")]));
-        rows.push(row(["cure", shows.cure.as_deref().unwrap_or("-")]));
+        rows.push(row(["fix", shows.cure.as_deref().unwrap_or("-")]));
         if shows.tour > 0 {
             rows.push(row(["tour", &format!("storm {}", shows.tour)]));
         }
@@ -342,7 +361,7 @@ fn study(s: &Study, paint: Paint) -> String {
     ];
     for param in &s.params {
         let values = match param.values.as_slice() {
-            [] => "cell by cell".to_string(),
+            [] => "set per cell".to_string(),
             values => wrapped(&values.join(", "), 0, 80).trim_end().to_string(),
         };
         rows.push(vec![param.name.clone(), format!("{values}\nsets {}", param.keys.join(", "))]);
@@ -350,10 +369,10 @@ fn study(s: &Study, paint: Paint) -> String {
     for column in &s.columns {
         let per = match column.per {
             None => "",
-            Some(Per::Hour) => " for each hour of load",
-            Some(Per::Second) => " for each second of load",
+            Some(Per::Hour) => " per hour of load",
+            Some(Per::Second) => " per second of load",
         };
-        rows.push(vec![column.name.clone(), format!("measure {}{per}", column.word)]);
+        rows.push(vec![column.name.clone(), format!("metric {}{per}", column.word)]);
     }
     for bound in &s.constraints {
         rows.push(row(["constraint", &bound.text]));
@@ -362,7 +381,8 @@ fn study(s: &Study, paint: Paint) -> String {
     text
 }
 
-/// A machine, or measured prices: every constant with its value and its file.
+/// Renders a hardware profile or a set of measured costs: every constant with its value, meaning
+/// and origin.
 fn profile(name: &str, doc: &Doc, paint: Paint) -> String {
     let one = |key: &str| match doc.get(key).map(|item| (&item.value, &item.place)) {
         Some((Value::One(text), place)) => (text.clone(), place.clone()),
@@ -371,7 +391,7 @@ fn profile(name: &str, doc: &Doc, paint: Paint) -> String {
     let mut text = format!("{}   profile\n", paint.bold(name));
     let (measured, _) = one("profile.measured");
     if !measured.is_empty() {
-        text.push_str(&format!("  what it does not state itself is that of `{measured}`\n"));
+        text.push_str(&format!("  constants that are not listed here come from `{measured}`\n"));
     }
     let mut rows = vec![row(["constant", "value", "meaning", "origin"])];
     for path in doc.keys().filter_map(|key| key.strip_suffix(".value")) {
@@ -391,14 +411,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_word_gets_the_nearest_first() {
+    fn unknown_name_suggests_the_nearest_first() {
         let words = vec!["leases", "crash", "lease_reads", "converged"];
         assert_eq!(meant("lease", words.clone()), "did you mean `leases` or `lease_reads`?");
-        assert_eq!(meant("zzzzqq", words), "`list` names the words there are");
+        assert_eq!(meant("zzzzqq", words), "run `list` to see the available names");
     }
 
     #[test]
-    fn every_selector_is_one() {
+    fn every_described_selector_parses() {
         for (word, _) in SELECTORS {
             assert_eq!(kernel::plan::Selector::parse(word, 3).map(|s| s.show()), Ok(word.into()));
         }

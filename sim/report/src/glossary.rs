@@ -1,173 +1,223 @@
-//! What the words of pages mean: verdicts, reasons, headings, columns. `explain` prints it. A page takes its
-//! headings through [`head`] or [`heads`], which refuse a word without a text while the program is compiled,
-//! so none can be printed that nobody explains.
+//! Definitions of the verdicts, reasons, headings and column names in the output, which `explain`
+//! prints. Reports pass their headings through [`head`] or [`heads`], so a heading without a
+//! definition is a compile error.
 //!
-//! Left out: measures and checks, which say what they are themselves.
+//! Metrics and checks are described where they are declared.
 
-/// A word and its meaning.
+/// A term and its definition.
 pub(crate) type Meaning = (&'static str, &'static str);
 
-/// What is printed besides headings: the kind, and its words.
+/// The whole glossary, as category names with their terms.
 pub(crate) const KINDS: &[(&str, &[Meaning])] = &[
-    ("verdict on a run", VERDICTS),
-    ("class of a failure", CLASSES),
-    ("reason for which a fault did nothing", REASONS),
-    ("what became of a kept plan", PLANS),
+    ("verdict of a run", VERDICTS),
+    ("failure class", CLASSES),
+    ("reason why a fault had no effect", REASONS),
+    ("status of a saved plan", PLANS),
     ("heading or column", HEADINGS),
-    ("word of the manual", TERMS),
+    ("term", TERMS),
 ];
 
 const TERMS: &[Meaning] = &[
     (
         "blackout",
-        "At the end all hosts lose power at once, and clients read back what they were promised.",
+        "The final fault of a run: all hosts lose power at the same time, and clients then read \
+         back their acknowledged writes.",
     ),
-    ("digest", "A hash over all that happened in a run: runs with the same one are the same run."),
-    ("heal", "Every fault ends; what is to come about then has so long to do so as `settle` says."),
-    ("plant", "A defect that was put into a node on purpose, to see whether a check finds it."),
+    (
+        "digest",
+        "A hash of everything that happened in a run. Two runs with the same digest are identical.",
+    ),
+    (
+        "heal",
+        "The phase in which all faults end. `eventually` checks must then hold within the time \
+         given by `settle`.",
+    ),
+    (
+        "plant",
+        "An injected bug: a deliberate defect in a node, enabled with --plant, to test whether a \
+         check detects it.",
+    ),
 ];
 
 const VERDICTS: &[Meaning] = &[
-    ("pass", "Every claim held, and at least `min_acks` operations were acknowledged."),
-    ("fail", "Some claim did not hold; the class says in which way."),
-    ("shown", "Every claim held, and every symptom was there that the scenario exists to show."),
-    ("not_shown", "Every claim held, but some symptom was missing."),
-    ("vacuous", "Too few operations were acknowledged (`min_acks`), so nothing was tested."),
+    ("pass", "All checks held, and at least `min_acks` operations were acknowledged."),
+    (
+        "fail",
+        "A check was violated, or the run hit an error or a limit. The failure class says which.",
+    ),
+    (
+        "shown",
+        "All checks held, and the run had every symptom that the scenario lists under [shows].",
+    ),
+    (
+        "not_shown",
+        "All checks held, but a symptom that the scenario lists under [shows] was missing.",
+    ),
+    ("vacuous", "Fewer than `min_acks` operations were acknowledged, so the run tested nothing."),
     (
         "unknown",
-        "A check could not decide, or the seed could not be run; a small share of a sweep may be.",
+        "A check was inconclusive, or the seed could not be run. A sweep tolerates a small \
+         fraction of such seeds.",
     ),
     (
         "flaky",
-        "A sweep ran the seed twice, and the runs differ: neither can be believed. See `verify`.",
+        "A sweep ran the seed twice and the runs differed, so neither result is reliable. See \
+         `verify`.",
     ),
 ];
 
 const CLASSES: &[Meaning] = &[
-    ("safety", "Something bad happened: an `always` was violated."),
-    ("liveness", "Something good did not come about in time after everything was healed."),
-    ("panic", "A node panicked, and no fault accounts for it."),
-    ("nondeterminism", "Two runs of one seed differ."),
-    ("livelock", "A task wakes itself for ever, and virtual time stands still."),
-    ("deadlock", "Everybody waits for somebody else."),
+    ("safety", "An invariant (an `always` check) was violated."),
+    (
+        "liveness",
+        "A liveness property (an `eventually` check) did not hold in time after all faults were \
+         healed.",
+    ),
+    ("panic", "A node panicked, and no injected fault explains the panic."),
+    ("nondeterminism", "Two runs of the same seed differed."),
+    ("livelock", "A task keeps waking itself, so virtual time does not advance."),
+    ("deadlock", "All tasks are blocked waiting for each other."),
     (
         "memory",
-        "The run held more than `limits.memory`, or its process more than the sweep's --memory.",
+        "The run used more memory than `limits.memory`, or its process used more than the \
+         sweep's --memory.",
     ),
-    ("time", "The run took more polls than `limits.polls`, or more wall time than a sweep waits."),
-    ("died", "The process that ran the seed died of it, twice."),
+    ("time", "The run exceeded `limits.polls`, or the sweep's limit on wall-clock time."),
+    ("died", "The worker process died while running the seed, on both attempts."),
 ];
 
 const REASONS: &[Meaning] = &[
-    ("late", "The load, or the run, had ended before the fault was due."),
-    ("no_event", "The event that it waited for did not come, or not often enough."),
-    ("branched", "It was due when the run had left its seed's draws, or had not yet."),
-    ("nobody", "No host was as its `on` says."),
-    ("spared", "Its hosts may not be harmed for good, by what the scenario tolerates."),
-    ("down", "Its hosts were down already."),
-    ("unmet", "It acted, and nothing happened that it could have changed."),
+    ("late", "The load phase or the run ended before the fault was due."),
+    ("no_event", "The event that triggers the fault did not occur, or did not occur often enough."),
+    (
+        "branched",
+        "The run is a branch, and the fault was scheduled on the other side of the branch point.",
+    ),
+    ("nobody", "No host matched the fault's `on` selector."),
+    (
+        "spared",
+        "The fault would have done more permanent damage than [tolerates] allows, so its hosts \
+         were spared.",
+    ),
+    ("down", "The fault's hosts were already down."),
+    ("unmet", "The fault fired, but there was no activity for it to affect."),
 ];
 
 const PLANS: &[Meaning] = &[
-    ("fails", "It fails as it did: the cause is still there, and the sweep fails."),
-    ("fails_otherwise", "It fails, but by another check or in another class; the sweep fails."),
-    ("passes", "It fails no more: the cause is mended, and the plan guards against its return."),
-    ("caught", "Its planted defect is found, as it should be."),
-    ("escaped", "Its planted defect is not found, though nothing has changed; the sweep fails."),
+    ("fails", "The plan still fails in the same way: the bug is not fixed. This fails the sweep."),
+    (
+        "fails_otherwise",
+        "The plan fails, but with a different check or failure class. This fails the sweep.",
+    ),
+    (
+        "passes",
+        "The plan no longer fails: the bug is fixed, and the plan is now a regression test.",
+    ),
+    ("caught", "The plan's injected bug was detected, as expected."),
+    (
+        "escaped",
+        "The plan's injected bug was not detected, although nothing has changed since the plan \
+         was saved. This fails the sweep.",
+    ),
     (
         "missed",
-        "After changes its faults bring the planted defect out no more; `shrink` a seed anew.",
+        "The code or the scenario has changed, and the plan's faults no longer trigger its \
+         injected bug. Run `shrink` on a seed again.",
     ),
-    ("unreadable", "It names a word or a host that is gone; the reason stands below."),
+    (
+        "unreadable",
+        "The plan refers to a name or a host that no longer exists. The error is printed below \
+         the table.",
+    ),
 ];
 
 #[rustfmt::skip]
 const HEADINGS: &[Meaning] = &[
-    // A run.
-    ("symptoms", "What the scenario exists to show, what was measured of it, and whether it was there."),
-    ("plan", "The faults that acted: when, kind, host, what they had waited for, and what they did."),
-    ("story", "The few lines that matter, each with what every node was after it."),
-    ("trace", "Every event, each with what every node was after it."),
-    ("measures", "Figures of the run; those that the scenario asks for come first."),
-    ("here", "What this scenario came to; beside it stands what its cure came to under the same seed."),
-    ("verdict", "How a run was judged, or a claim of a report."),
-    ("cost", "Virtual time, events and polls of the run, and the digest over all that happened."),
-    ("again", "What to type to see this once more."),
-    ("smaller", "What to type to search for fewer faults that fail alike."),
-    ("warning", "Polls took so much virtual time that times are inflated, or mean nothing."),
-    ("in vain", "Faults that acted and changed nothing."),
-    ("as text", "On a page: what the command prints in a terminal."),
-    // A sweep.
-    ("seed", "The number that decides all chance in a run."),
-    ("failed at", "The virtual time at which a seed's claim was violated."),
-    ("what broke", "What the violated claim found."),
-    ("sometimes", "What should be seen now and then, and how often it was."),
-    ("faults", "Kinds of faults, and what became of them."),
-    ("drawn", "Faults that seeds drew."),
-    ("fired", "Faults that acted."),
-    ("effects", "What they did: tasks ended, bytes lost, frames held, operations and polls delayed."),
-    ("p5..p95", "From the 5th to the 95th percentile of the seeds."),
-    ("p10", "The 10th percentile of the seeds."),
-    ("p50", "The median of the seeds."),
-    ("p90", "The 90th percentile of the seeds."),
-    ("p99", "The 99th percentile of the seeds."),
-    ("p999", "The 99.9th percentile of the seeds."),
-    ("max", "The greatest value of the seeds."),
-    ("in seeds", "In how many seeds a count was 1 or more."),
-    ("kept plans", "Plans that `shrink --keep` left, replayed before the sweep."),
-    ("results", "Where the sweep is kept: a line for each seed."),
-    // A study.
-    ("runs_failed", "Runs of the cell that are no clean pass; figures of those cut short are left out."),
-    ("quantiles", "Percentiles of each cell's seeds, by nearest rank: values that occurred."),
-    ("column", "What was measured."),
-    ("seeds", "How many seeds have it, or which they are."),
-    ("recommended", "The cell that keeps all constraints and has least of what is to be small."),
-    ("one after the other", "What each parameter changes, if they go from first to last value in turn."),
-    ("on what it turns", "The parameter that decides whether the bound holds."),
-    ("parameter", "What a study varies."),
-    ("from", "The first value, or the instant from which on branches were run."),
-    ("to", "The last value."),
-    ("then", "The column once this parameter has its last value too."),
-    ("failed", "Runs that failed alike, and how to see the first of them."),
-    ("front", "Cells by two columns of which less is better; no other beats those on the front in both."),
-    ("map", "One column by two parameters, as colours."),
-    ("cells", "Every combination of settings that was run, and what it came to."),
-    // Your machines.
-    ("measured", "What `probe` has seen: how often, and how long it took."),
-    ("how sure", "Between which values a percentile lies, and whether it stayed the same over time."),
-    ("what stands out", "What of a machine will cost a cluster most."),
-    ("profile", "The constants that were found; all others are those of the profile that was named."),
-    ("price", "Time without a leader after a crash, needless elections and write latency of some settings."),
-    ("troubles", "What is to pass without an election, how often it is taken to come, and what it did."),
-    ("what would move it", "The shortest time-out that holds, from the recommended one up, after a change."),
-    ("advice", "What a system's makers advise, run under the same seeds."),
-    ("what differs", "What a system's code does otherwise than the code that was run."),
-    ("as it is", "Real and simulated runs on the machine as it was measured."),
-    ("slower syncs", "The same after a change of the disk, which was simulated before it was made."),
-    ("slower links", "The same after a change of the links, which was simulated before it was made."),
-    ("method", "How the figures were obtained."),
-    // A report.
-    ("row", "The figure's name in the report."),
-    ("report", "What the report prints."),
-    ("simulated", "What our runs came to: the median of the seeds, as the report prints its own figure."),
-    ("role", "On what our figure rests."),
-    ("claim", "What the report says."),
-    ("provenance", "Where the report has its figure from."),
-    ("rests on", "The fitted or charged constants on which our figure depends."),
-    ("note", "Why we miss, or where the system's own source says otherwise."),
-    ("of", "What is explained."),
-    ("the report's reason", "How the report explains it, in our words."),
-    ("what holds", "The mechanism from which the figure comes here."),
-    ("illness", "The scenario that has the symptoms."),
-    ("sibling", "The one beside it, which differs only in what is listed."),
-    ("key", "A setting, as `--set` takes it."),
-    ("change", "Its value in the one, and in the other."),
-    ("scenario", "Who was run."),
+    // Runs.
+    ("symptoms", "The symptoms listed under [shows], each with its measured value and whether it was present."),
+    ("plan", "The faults that fired: time, kind, hosts, trigger, duration and parameters."),
+    ("timeline", "The most relevant events of the run, each with the state of every node after it."),
+    ("trace", "All recorded events of the run, each with the state of every node after it."),
+    ("metrics", "Values measured during a run. The metrics that the scenario lists come first."),
+    ("this run", "The metric's value in this run. If the scenario has a fix (`shows.cure`), the next column is the fix with the same seed."),
+    ("verdict", "The result of a run or sweep, or of checking a claim from a published report."),
+    ("cost", "The run's virtual time, its numbers of events and task polls, and its digest."),
+    ("rerun", "The command that reproduces this result."),
+    ("shrink", "The command that searches for a smaller fault plan with the same failure."),
+    ("warning", "Task polls took so much of the virtual time that measured times are inflated or invalid."),
+    ("no effect", "A fault that fired but changed nothing."),
+    ("terminal output", "In an HTML report: the text that the command prints to the terminal."),
+    // Sweeps.
+    ("seed", "The number that determines every random choice in a run."),
+    ("failed at", "The virtual time at which the check was violated."),
+    ("violation", "The message of the violated check."),
+    ("sometimes", "Conditions that should occur in some runs, and how often they occurred."),
+    ("faults", "For each kind of fault: how many were planned, how many fired, and their effects."),
+    ("planned", "The number of faults in the seeds' plans."),
+    ("fired", "The number of planned faults that were injected."),
+    ("effects", "The sum of tasks killed, bytes lost, messages held back, and operations and polls delayed."),
+    ("p5..p95", "The range from the 5th to the 95th percentile across seeds."),
+    ("p10", "The 10th percentile across seeds."),
+    ("p50", "The median across seeds."),
+    ("p90", "The 90th percentile across seeds."),
+    ("p99", "The 99th percentile across seeds."),
+    ("p999", "The 99.9th percentile across seeds."),
+    ("max", "The maximum across seeds."),
+    ("nonzero seeds", "The number of seeds in which the count was at least 1."),
+    ("saved plans", "Plans saved by `shrink --keep`. They are replayed before the sweep."),
+    ("results", "The file with the sweep's results, one line per seed."),
+    // Studies.
+    ("runs_failed", "The number of the cell's runs that did not pass. Runs that ended early are excluded from the metrics."),
+    ("quantiles", "Percentiles across each cell's seeds. They use the nearest-rank method, so each is an observed value."),
+    ("column", "The measured quantity."),
+    ("seeds", "The number of seeds, or their range."),
+    ("recommended", "The cell that satisfies all constraints and has the lowest value of the column being minimised."),
+    ("effect of each parameter", "How the column changes as the parameters go from their first to their last value, one after another."),
+    ("deciding parameters", "The parameter values that decide whether the study's bound holds."),
+    ("parameter", "A setting that the study varies."),
+    ("from", "In a study: the parameter's first value."),
+    ("to", "In a study: the parameter's last value."),
+    ("afterwards", "The column's value once this parameter, and those above it, have their last value."),
+    ("failed", "Failed runs, grouped by failure class, with the command that reruns the first of each group."),
+    ("Pareto front", "A plot of the cells by two columns in which lower is better. A cell is on the front if no other cell beats it in both."),
+    ("heat map", "One column plotted in colour against two parameters."),
+    ("cells", "Every combination of settings that was run, with its results."),
+    // `probe`, `tune` and `compare`.
+    ("measured", "The number of samples that `probe` took of each operation, and their latencies."),
+    ("confidence", "The confidence intervals of the percentiles, and whether they were stable over time."),
+    ("findings", "The properties of the host that will affect a cluster most."),
+    ("profile", "The measured constants. All other constants come from the base profile."),
+    ("trade-offs", "For selected settings: time without a leader after a crash, needless elections, and write latency."),
+    ("disruptions", "Faults that must not cause an election, with their assumed frequency and their effect."),
+    ("what would change it", "The shortest sufficient timeout after each change, searching upwards from the recommended one."),
+    ("advice", "The settings that the system's developers recommend, run with the same seeds."),
+    ("model differences", "How the real system's code differs from the code that was simulated."),
+    ("baseline", "Real and simulated runs on the host as it was measured."),
+    ("slower fsyncs", "Real and simulated runs with a slower disk. The simulation ran before the disk was slowed down."),
+    ("slower links", "Real and simulated runs with slower links. The simulation ran before the links were slowed down."),
+    ("method", "How the values were obtained."),
+    // Published reports.
+    ("row", "The name of a value in the published report."),
+    ("report", "The published value."),
+    ("simulated", "The simulated value: the median across seeds, in the format of the published value."),
+    ("role", "How the simulated value was obtained, for example predicted or fitted."),
+    ("claim", "The statement that the published report makes."),
+    ("provenance", "How the published report obtained its value."),
+    ("depends on", "The fitted constants and CPU costs on which the simulated value depends."),
+    ("note", "Why the simulated value misses the published one, or how the system's source code contradicts the report."),
+    ("subject", "The observation that is explained."),
+    ("the report's reason", "The published report's explanation, paraphrased."),
+    ("cause in simulation", "The mechanism that produces the value in the simulation."),
+    ("failure", "The scenario that has the symptoms."),
+    ("sibling", "The scenario that it is compared with. The two differ only in the listed keys."),
+    ("key", "A setting, in the form that `--set` accepts."),
+    ("change", "The key's value in each of the two scenarios."),
+    ("scenario", "The scenario that was run."),
     ("checks", "Whether any check failed."),
-    ("virtual time of polls", "Their share of virtual time; above 3 % nothing is claimed."),
+    ("virtual time of polls", "The percentage of virtual time spent on task polls. Above 3%, the measurements are not valid."),
 ];
 
-/// A heading that is explained.
+/// Returns `word`. Panics if it has no definition, which is a compile error in a `const` block.
 pub const fn head(word: &'static str) -> &'static str {
     let mut i = 0;
     while i < HEADINGS.len() {
@@ -176,10 +226,10 @@ pub const fn head(word: &'static str) -> &'static str {
         }
         i += 1;
     }
-    panic!("a heading without a text in words.rs")
+    panic!("this heading has no definition; add it to HEADINGS in glossary.rs")
 }
 
-/// Heads of columns that are explained; one may be empty.
+/// Applies [`head`] to each non-empty column name, and returns the names.
 pub const fn heads<const N: usize>(words: [&'static str; N]) -> [&'static str; N] {
     let mut i = 0;
     while i < N {

@@ -1,9 +1,9 @@
-//! Pages to look at: one file each, without a server and without a network. Every page is a `Sheet`, which
-//! brings the look, the keys and the tables that all of them share; what is on it is [`Html`], which can be
-//! made of text only by escaping it, so users' names, keys and values stay text.
+//! HTML reports. Each is a single file that needs no server and no network. `HtmlPage` provides the
+//! shared styles, keyboard shortcuts and tables. Content is [`Html`], which can be built from text
+//! only by escaping it, so users' names, keys and values cannot inject markup.
 //!
-//! What a picture is drawn from goes into the page as JSON, and from there by `textContent`. Scripts and
-//! styles are files of their own beside this one, plain JavaScript and CSS, and are copied in as they are.
+//! Chart data is embedded as JSON, and scripts insert it with `textContent`. Scripts and styles are
+//! plain JavaScript and CSS files, which are inlined unchanged.
 
 mod chart;
 mod markup;

@@ -1,7 +1,7 @@
-//! Ctrl-C, SIGTERM or SIGHUP in a sweep: no new seed begins, what was finished is printed, and the program
-//! ends with 130 within two seconds. Usually the running seeds end in time and the sweep itself prints;
-//! where they do not, the interrupt speaks the sweep's last words in its place. Whoever claims them first
-//! speaks, and nobody else.
+//! Handles Ctrl-C, SIGTERM and SIGHUP in a sweep: no new seed starts, finished results are printed,
+//! and the program exits with 130 within two seconds. Usually the running seeds finish in time and
+//! the sweep prints its own summary. Otherwise the signal handler runs a fallback that prints it.
+//! [`Interrupt::claim_output`] ensures that only one of them does.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -14,14 +14,15 @@ use crate::terminal::err;
 use kernel::error::Error;
 use kernel::parallel::locked;
 
-/// Running seeds have so long to end.
+/// How long running seeds get to finish after a signal.
 const PATIENCE: Duration = Duration::from_millis(1_400);
-/// The last words have so long to be spoken, should nobody listen.
+/// How long the fallback may run before the process exits anyway, for example because its output is
+/// blocked.
 const FAREWELL: Duration = Duration::from_millis(400);
 
 type LastWords = Box<dyn FnOnce() + Send>;
 
-/// Whether the program shall end, and what is to be said then.
+/// A shared stop flag that signals set, and the fallback that prints the final output.
 #[derive(Clone, Default)]
 pub struct Interrupt {
     stop: Arc<AtomicBool>,
@@ -30,11 +31,13 @@ pub struct Interrupt {
 }
 
 impl Interrupt {
-    /// Listens for the rest of the process.
+    /// Installs the signal handler for the rest of the process.
     pub fn listen() -> Result<Interrupt, Error> {
         let interrupt = Interrupt::default();
         let mine = interrupt.clone();
-        let failure = |e: ctrlc::Error| Error::new(exit::IO, format!("signals: {e}"));
+        let failure = |e: ctrlc::Error| {
+            Error::new(exit::IO, format!("cannot install the signal handler: {e}"))
+        };
         ctrlc::set_handler(move || mine.act()).map_err(failure)?;
         Ok(interrupt)
     }
@@ -52,7 +55,7 @@ impl Interrupt {
         std::process::exit(exit::INTERRUPTED);
     }
 
-    /// Set as soon as a signal came; a sweep may set it too, to begin no more seeds.
+    /// The stop flag. A signal sets it; a sweep may also set it, to start no more seeds.
     pub fn stop(&self) -> &AtomicBool {
         &self.stop
     }
@@ -62,12 +65,13 @@ impl Interrupt {
         self.stop.load(Ordering::SeqCst)
     }
 
-    /// What to say if the sweep cannot in time. Must not return: it ends the process.
+    /// Sets the function that prints the final output if the caller does not finish within the
+    /// grace period. The function must exit the process.
     pub fn last_words(&self, words: impl FnOnce() + Send + 'static) {
         *locked(&self.words) = Some(Box::new(words));
     }
 
-    /// To be said if a signal comes before anything else can be told.
+    /// Sets a fallback that only prints `text` to stderr, for use before there are any results.
     pub fn farewell(&self, text: &'static str) {
         self.last_words(move || {
             err(text);
@@ -75,8 +79,9 @@ impl Interrupt {
         });
     }
 
-    /// Whether a signal came. Never returns if the last words are being spoken already: they end the process,
-    /// and may want what the caller has locked, so nothing may be.
+    /// Returns whether the stop flag is set, and if so claims the final output. If the fallback has
+    /// already claimed it, blocks until the fallback exits the process. The caller must hold no
+    /// locks, because the fallback may need them.
     pub fn came(&self) -> bool {
         let came = self.stop.load(Ordering::SeqCst);
         if came && !self.claim() {
@@ -87,7 +92,7 @@ impl Interrupt {
         came
     }
 
-    /// True for the first who asks: that one speaks.
+    /// Claims the right to print the final output. Returns true only for the first caller.
     pub fn claim(&self) -> bool {
         !self.claimed.swap(true, Ordering::SeqCst)
     }

@@ -1,8 +1,8 @@
-//! A result that is said once and shown twice: in the terminal, and as a page. It is a title, lines below it,
-//! and sections of sentences, tables, things to type and pictures. So what `--report` writes cannot differ
-//! from what was printed.
+//! A report that is built once and rendered both as terminal text and as HTML, so the file that
+//! `--report` writes always matches the printed output. It consists of a title, introductory lines,
+//! and sections of paragraphs, tables, commands and charts.
 //!
-//! Left out: pages with a life of their own, as that of a run.
+//! Interactive reports, such as that of a run, do not use this module.
 
 use std::path::Path;
 
@@ -16,56 +16,57 @@ use crate::terminal::{Paint, err};
 use kernel::error::Error;
 use kernel::files::write_atomically;
 
-/// Characters of a line of text.
+/// The width at which paragraphs wrap, in characters.
 const WIDTH: usize = 110;
 
-/// A cell that is to catch the eye.
+/// A table cell with this text is highlighted in HTML.
 pub const MISSED: &str = "MISSED";
 
-/// A piece of a section.
+/// One element of a section.
 pub enum Part {
-    /// Sentences.
+    /// A paragraph.
     Text(String),
-    /// Rows below a head, and the first column that has figures.
+    /// A table: its rows, starting with the header, and the index of the first right-aligned
+    /// column.
     Table(Vec<Vec<String>>, usize),
-    /// Lines to copy.
+    /// Commands or configuration for the user to copy.
     Typed(String),
-    /// A front.
+    /// A scatter plot.
     Plane(Plane),
-    /// What only a page can show.
+    /// Content that appears only in HTML.
     Drawn(Html),
-    /// What only the terminal needs: what its marks mean.
+    /// A legend of marks, which appears only in the terminal.
     Legend(String),
 }
 
 impl Part {
-    /// The same, but not in the terminal.
+    /// Converts this part to one that appears only in HTML.
     pub fn on_pages(self) -> Part {
         Part::Drawn(drawn(&self))
     }
 }
 
-/// A result.
+/// A report that can be rendered as terminal text or as HTML.
 pub struct Layout {
     title: String,
-    /// How it ended, if that is one word or two.
+    /// A short verdict, shown beside the title.
     pub verdict: Option<(Tone, String)>,
     leads: Vec<String>,
     sections: Vec<(&'static str, Vec<Part>)>,
 }
 
 impl Layout {
-    /// With nothing but its title.
+    /// Creates an empty report with a title.
     pub fn new(title: &str) -> Layout {
         Layout { title: title.to_string(), verdict: None, leads: Vec::new(), sections: Vec::new() }
     }
 
-    /// One more line below the title.
+    /// Appends an introductory line below the title.
     pub fn lead(&mut self, line: &str) {
         self.leads.push(line.to_string());
     }
 
-    /// One more section, unless nothing is in it.
+    /// Appends a section, unless `parts` is empty.
     pub fn section(&mut self, heading: &'static str, parts: impl IntoIterator<Item = Part>) {
         let parts: Vec<Part> = parts.into_iter().collect();
         if !parts.is_empty() {
@@ -73,7 +74,7 @@ impl Layout {
         }
     }
 
-    /// For the terminal.
+    /// Renders the report for the terminal.
     pub fn text(&self, paint: Paint) -> String {
         let mut text = paint.bold(&self.title);
         text += &match &self.verdict {
@@ -100,7 +101,7 @@ impl Layout {
         text
     }
 
-    /// Writes it as a page.
+    /// Writes the report to `path` as HTML.
     pub fn write(&self, path: &Path) -> Result<(), Error> {
         let mut sheet = html::charted(Sheet::new(&self.title));
         if let Some((tone, word)) = &self.verdict {
@@ -136,7 +137,8 @@ fn drawn(part: &Part) -> Html {
     }
 }
 
-/// The quantity with which a cell begins, so that `1s..2s` comes after `300ms..600ms`.
+/// Returns the sort key of a cell: its leading number, duration or size. `1s..2s` thus sorts after
+/// `300ms..600ms`.
 fn sorts_as(cell: &str) -> Option<f64> {
     let first = cell.split("..").next()?.split(['[', '(', '%']).next()?.trim_matches([' ', '~']);
     let time = || parse_duration(first).ok().map(|time| time.as_secs_f64());
@@ -149,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_sort_by_what_they_mean() {
+    fn cells_sort_by_value() {
         let cells = ["300ms..600ms", "1s..2s", "76.5 [40.5, 117]", "10KB", "+12 %", "~3", "inf"];
         let meant = [Some(0.3), Some(1.0), Some(76.5), Some(10_000.0), Some(12.0), Some(3.0), None];
         assert_eq!(cells.map(sorts_as), meant);

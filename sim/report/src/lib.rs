@@ -1,8 +1,8 @@
-//! Turns typed results into what people and CI jobs read: terminal text, HTML, SVG, Perfetto traces, JUnit
-//! and Markdown. It runs nothing.
+//! Renders typed results for users and CI jobs: terminal text, HTML, SVG, Perfetto traces, JUnit
+//! and Markdown. This crate runs no simulations.
 //!
-//! Results go to stdout and everything about them to stderr. This crate serves the command line and the tools
-//! behind it; its interface may change with any version.
+//! Results go to stdout; progress and diagnostics go to stderr. The crate is internal to the
+//! command-line tools, and its API may change in any version.
 
 pub mod cause;
 pub mod chart;

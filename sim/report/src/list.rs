@@ -23,7 +23,7 @@ fn sections(session: &Session) -> [Section; 9] {
     let own = |all: &mut dyn Iterator<Item = (&str, &str)>| {
         all.map(|(word, about)| (word.to_string(), about.to_string())).collect()
     };
-    // Nodes may share plants.
+    // Several nodes may have the same injected bug.
     let mut seen = BTreeSet::new();
     let plants = words.nodes.iter().flat_map(|n| n.plants).copied();
     let mut plants = plants.filter(|(word, _)| seen.insert(*word));
@@ -35,8 +35,8 @@ fn sections(session: &Session) -> [Section; 9] {
         ("workloads", own(&mut words.workloads.iter().map(|w| (w.word, w.about)))),
         ("faults", own(&mut words.faults.iter().map(|w| (w.word, w.about)))),
         ("checks", own(&mut words.checks.iter().map(|w| (w.word, w.about)))),
-        ("plants", own(&mut plants)),
-        ("measures", own(&mut words.measures.iter().copied())),
+        ("injected bugs (--plant)", own(&mut plants)),
+        ("metrics", own(&mut words.measures.iter().copied())),
     ]
 }
 
@@ -45,7 +45,7 @@ struct Line<'a> {
     scenarios: Vec<Titled<'a>>,
     studies: Vec<Titled<'a>>,
     reports: Vec<Titled<'a>>,
-    /// The reports again, named by their numbers.
+    /// The same reports as `reports`, named by number.
     documents: Vec<Titled<'a>>,
     nodes: Vec<&'a str>,
     workloads: Vec<&'a str>,
@@ -53,7 +53,7 @@ struct Line<'a> {
     checks: Vec<&'a str>,
     plants: Vec<&'a str>,
     measures: Vec<&'a str>,
-    /// By the node or component that records them.
+    /// Event names, by the node or component that emits them.
     events: BTreeMap<&'a str, Vec<&'a str>>,
 }
 
@@ -117,10 +117,10 @@ pub fn text(session: &Session) -> String {
         });
         text.push_str(&format!("{}\n", table(rows.collect(), 2, None)));
     }
-    text.push_str(&format!("{}\n", paint.bold("events that a fault can wait for")));
+    text.push_str(&format!("{}\n", paint.bold("events that can trigger a fault")));
     for (who, words) in events(words) {
         text.push_str(&format!("  {}\n{}", who.join(", "), wrapped(&words.join(", "), 4, 100)));
     }
-    text.push_str(&format!("\n`{} explain WORD` says more about one of them.\n", words.program()));
+    text.push_str(&format!("\nRun `{} explain NAME` for details.\n", words.program()));
     text
 }

@@ -1,7 +1,7 @@
-//! `--log FILTER`: the kernel's own telling of a run, as it happens, on stderr. A line shows virtual time and
-//! host and no wall clock, so that two runs of one seed log the same text.
+//! `--log FILTER`: streams the simulator's internal log to stderr. Lines have the virtual time and
+//! the host but no wall-clock time, so two runs of one seed log the same text.
 //!
-//! It is for whoever works on the machinery; what a run means is told by its story and its trace.
+//! The log is for debugging the simulator itself. To understand a run, use its timeline and trace.
 
 use std::fmt::{self, Write as _};
 
@@ -16,8 +16,9 @@ use kernel::error::Error;
 
 /// Starts logging for the rest of the process.
 pub fn start(filter: &str) -> Result<(), Error> {
-    let filter = EnvFilter::try_new(filter)
-        .map_err(|e| Error::usage(format!("--log {filter}: {e}; write for example `debug`")))?;
+    let filter = EnvFilter::try_new(filter).map_err(|e| {
+        Error::usage(format!("invalid filter in --log {filter}: {e}; try `--log debug`"))
+    })?;
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)

@@ -1,6 +1,6 @@
-//! How far a sweep, tour or run is, on stderr: on a terminal one line that is rewritten in place, elsewhere a
-//! plain line every few seconds, so that a CI log neither fills nor falls silent. Results go to stdout and
-//! never mix with it; what remains is estimated from the pace so far.
+//! Progress of a sweep, tour or run, on stderr. On a terminal, one line is updated in place.
+//! Otherwise a new line is printed every few seconds, which keeps a CI log alive without flooding
+//! it. The remaining time is estimated from the average rate so far.
 
 use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,19 +10,20 @@ use std::time::{Duration, Instant};
 use crate::terminal::{err, err_raw};
 use crate::text::{grouped, seconds};
 
-/// Whether the last line of the terminal shows progress.
+/// Whether a progress line is currently on the terminal.
 static DRAWN: AtomicBool = AtomicBool::new(false);
 
-/// Work that is over sooner is not worth a line.
+/// Work that finishes within this time shows no progress.
 const QUIET: Duration = Duration::from_secs(1);
-/// How often longer work is looked at.
+/// The interval between progress updates after the initial delay.
 const BEAT: Duration = Duration::from_millis(200);
 
-/// Does some work; if it takes long, another thread calls `tell` again and again until it is done.
+/// Runs `work`. If it takes longer than a second, another thread calls `update` periodically until
+/// it finishes.
 pub fn meanwhile<T>(mut tell: impl FnMut() + Send, work: impl FnOnce() -> T) -> T {
     std::thread::scope(|scope| {
         let (_working, over) = channel::<()>();
-        // Without a thread to spare the work is done in silence.
+        // If the thread cannot be spawned, the work runs without progress updates.
         let _ = std::thread::Builder::new().spawn_scoped(scope, move || {
             let mut wait = QUIET;
             while over.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
@@ -34,10 +35,10 @@ pub fn meanwhile<T>(mut tell: impl FnMut() + Send, work: impl FnOnce() -> T) -> 
     })
 }
 
-/// A line of progress.
+/// A rate-limited progress line on stderr.
 pub struct Progress {
     name: String,
-    /// What is counted.
+    /// The plural name of the counted items, such as "seeds".
     noun: &'static str,
     total: u64,
     begun: Instant,
@@ -47,7 +48,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Nothing is done yet of `total` seeds.
+    /// Creates a progress line for `total` seeds.
     pub fn new(name: &str, total: u64) -> Progress {
         let terminal = io::stderr().is_terminal();
         let now = Instant::now();
@@ -57,13 +58,13 @@ impl Progress {
         Progress { name, noun, total, begun: now, last: now, pause, terminal }
     }
 
-    /// Nothing is done yet of `total` runs of a study.
+    /// Creates a progress line for `total` runs of a study.
     pub fn runs(name: &str, total: u64) -> Progress {
         Progress { noun: "runs", ..Progress::new(name, total) }
     }
 
-    /// Nothing is done yet of a few long runs or pages: each is told at once on a terminal, and twice a
-    /// minute elsewhere.
+    /// Creates a progress line for a few slow items. A terminal shows every update; other outputs
+    /// get one every 30 s at most.
     pub fn of(name: &str, total: u64, noun: &'static str) -> Progress {
         let mut progress = Progress::new(name, total);
         progress.noun = noun;
@@ -71,31 +72,33 @@ impl Progress {
         progress
     }
 
-    /// What is counted.
+    /// Sets the plural name of the counted items.
     pub fn counting(mut self, noun: &'static str) -> Progress {
         self.noun = noun;
         self
     }
 
-    /// What stands first from now on.
+    /// Replaces the name at the start of the line.
     pub fn rename(&mut self, name: String) {
         self.name = name;
     }
 
-    /// So many seeds are done, and so many of them failed.
+    /// Reports that `done` items have finished, of which `failed` have failed.
     pub fn tick(&mut self, done: u64, failed: u64) {
         self.draw(|p| line(&p.name, done, (p.total, p.noun), failed, p.begun.elapsed()));
     }
 
-    /// A run has reached this virtual time; the total is the time at which its load ends at the latest.
+    /// Reports the virtual time that a run has reached. The total must be the latest virtual time
+    /// at which the load can end.
     pub fn reached(&mut self, at_ns: u64) {
         self.draw(|p| line_of_run(&p.name, at_ns, p.total, p.begun.elapsed()));
     }
 
-    /// More of the total has passed, which is one of seconds; or all of it, and the work goes on.
+    /// Reports the elapsed wall-clock time. The total must be the expected number of seconds; it is
+    /// omitted once exceeded.
     pub fn waits(&mut self) {
         self.draw(|p| match p.begun.elapsed().as_secs() {
-            spent if spent > p.total => format!("{}  {spent} s so far", p.name),
+            spent if spent > p.total => format!("{}  {spent} s elapsed", p.name),
             spent => format!("{}  {spent} of {} s", p.name, p.total),
         });
     }
@@ -114,7 +117,7 @@ impl Progress {
         }
     }
 
-    /// Takes the line away, before something else is printed.
+    /// Removes the progress line, so that other output can be printed.
     pub fn clear(&mut self) {
         clear();
     }
@@ -127,7 +130,7 @@ pub fn clear() {
     }
 }
 
-/// Writes a diagnostic to stderr, on a line of its own even while progress is shown.
+/// Writes a diagnostic to stderr, after removing any progress line.
 pub fn note(text: &str) {
     clear();
     err(text);
@@ -148,9 +151,11 @@ fn line_of_run(name: &str, at_ns: u64, end_ns: u64, spent: Duration) -> String {
     let at = seconds(at_ns);
     let spent_s = spent.as_secs();
     if at_ns >= end_ns {
-        return format!("{name}  {at} virtual, settling and judging  {spent_s} s so far");
+        return format!(
+            "{name}  virtual time {at}, settling and running checks  {spent_s} s elapsed"
+        );
     }
-    format!("{name}  {at} virtual, load until {} at most  {spent_s} s so far", seconds(end_ns))
+    format!("{name}  virtual time {at}, load ends by {}  {spent_s} s elapsed", seconds(end_ns))
 }
 
 #[cfg(test)]
@@ -158,25 +163,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_says_where_it_is() {
+    fn run_line_shows_virtual_time_and_phase() {
         let at = |ns| line_of_run("swarm", ns, 9_000_000_000, Duration::from_secs(7));
         assert_eq!(
             at(1_500_000_000),
-            "swarm  1.500 s virtual, load until 9.000 s at most  7 s so far"
+            "swarm  virtual time 1.500 s, load ends by 9.000 s  7 s elapsed"
         );
-        assert_eq!(at(9_500_000_000), "swarm  9.500 s virtual, settling and judging  7 s so far");
+        assert_eq!(
+            at(9_500_000_000),
+            "swarm  virtual time 9.500 s, settling and running checks  7 s elapsed"
+        );
     }
 
     #[test]
-    fn long_work_is_told_of_again_and_again() {
+    fn long_work_gets_repeated_updates() {
         let (tell, told) = channel();
         assert_eq!(meanwhile(move || tell.send(()).unwrap(), || told.iter().take(2).count()), 2);
     }
 
     #[test]
-    fn a_line_says_how_far_and_how_long() {
+    fn line_shows_count_rate_and_remaining_time() {
         let text = line("swarm", 500, (2_000, "seeds"), 1, Duration::from_secs(10));
-        assert_eq!(text, "swarm  500 of 2 000 seeds  50.0/s  30 s left  1 failed");
+        assert_eq!(text, "swarm  500 of 2,000 seeds  50.0/s  30 s left  1 failed");
         assert!(line("swarm", 0, (9, "runs"), 0, Duration::ZERO).contains("? left"));
     }
 }

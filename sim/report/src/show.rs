@@ -10,14 +10,14 @@ use crate::table::{row, short, table, wrapped};
 use crate::terminal::Paint;
 use crate::text::legible;
 
-/// Every effective value and its origin. With a seed, also the configuration and the plan that the seed
-/// samples; the plan's selectors and triggers are still symbolic.
+/// Renders every effective value and its origin. With a seed, also renders the configuration and
+/// the plan that the seed samples; the plan's selectors and triggers are not yet resolved.
 pub fn scenario(scenario: &Scenario, seed: Option<u64>) -> String {
     let mut text =
         format!("{}   {}\n\n", Paint::stdout().bold(&scenario.name), scenario.head.title.0);
     let mut rows = vec![row(["key", "value", "origin"])];
     for e in &scenario.effective {
-        // What a run is judged by is worth the lines that it takes.
+        // Checks decide the verdict, so wrap their lists instead of truncating them.
         let lines = if e.key.starts_with("check.") {
             wrapped(&e.value, 0, 60)
         } else {
@@ -34,11 +34,11 @@ pub fn scenario(scenario: &Scenario, seed: Option<u64>) -> String {
     text
 }
 
-/// The cells of a study as its file has it.
+/// Renders the cells of a study as its file defines them.
 pub fn study(study: &Study) -> String {
     let head = Paint::stdout().bold(&study.name);
     let mut text = format!("{head}   {}\n\n", study.title);
-    text.push_str(&format!("  every cell is {}, with\n", study.scenario));
+    text.push_str(&format!("  each cell runs {} with these settings\n", study.scenario));
     let common = study.sets.iter().map(|(key, value)| row([key, value]));
     let mut rows: Vec<Vec<String>> = common.collect();
     for param in &study.params {
@@ -53,7 +53,7 @@ pub fn study(study: &Study) -> String {
 
 fn drawn(scenario: &Scenario, seed: u64) -> String {
     let draws = Draws::new(seed);
-    let mut text = format!("\nseed {seed} draws\n");
+    let mut text = format!("\nsampled for seed {seed}\n");
     let config = scenario.drawn_config(&draws);
     let choice = |(key, value): (&String, &String)| row([&format!("cluster.config.{key}"), value]);
     let rows: Vec<Vec<String>> = config.iter().map(choice).collect();
@@ -62,17 +62,17 @@ fn drawn(scenario: &Scenario, seed: u64) -> String {
     }
     let plan = Plan::draw(&scenario.faults, &scenario.swarm, &draws);
     if plan.drawn.is_empty() {
-        text.push_str("  no fault\n");
+        text.push_str("  no faults\n");
     } else {
         text.push_str(&table(plan.drawn.iter().map(line).collect(), 2, None));
     }
     text
 }
 
-/// A line of a plan as cells: word, on whom, when, how long, parameters.
+/// Returns the table cells of a planned fault: kind, hosts, trigger, duration and parameters.
 fn line(drawn: &Drawn) -> Vec<String> {
     let lasts = match drawn.lasts {
-        0 => "until the heal".to_string(),
+        0 => "until healed".to_string(),
         ns => format!("for {} ms", host::unit::millis(ns)),
     };
     let params: Vec<String> =

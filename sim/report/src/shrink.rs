@@ -21,14 +21,16 @@ pub fn no_failure(outcome: &Outcome) -> Error {
     let seed = outcome.seed;
     let verdict = capitals(outcome.verdict);
     let scenario = &outcome.scenario;
-    Error::usage(format!("seed {seed} of {scenario} does not fail: {verdict}; nothing to shrink"))
+    Error::usage(format!(
+        "nothing to shrink: seed {seed} of {scenario} does not fail (verdict {verdict})"
+    ))
 }
 
-/// The table's header, and the row of the original.
+/// Renders the table's header, and the row of the original failing run.
 pub fn header(result: &ShrinkResult, elapsed: Duration) -> String {
     let header = format!(
-        "\n  {:<18}{:>8}{:>12}{:>11}{:>8}{:>11}\n",
-        "", "faults", "operations", "virtual", "runs", "after"
+        "\n  {:<18}{:>8}{:>12}{:>14}{:>8}{:>11}\n",
+        "", "faults", "operations", "virtual time", "runs", "elapsed"
     );
     header + &row("original", result.original, result.runs, elapsed)
 }
@@ -44,7 +46,7 @@ fn row(step: &str, size: Size, runs: u64, elapsed: Duration) -> String {
     let time = seconds(size.virtual_ns);
     let runs = grouped(runs);
     let elapsed = elapsed.as_secs_f64();
-    format!("  {step:<18}{faults:>8}{ops:>12}{time:>11}{runs:>8}{elapsed:>9.1} s\n")
+    format!("  {step:<18}{faults:>8}{ops:>12}{time:>14}{runs:>8}{elapsed:>9.1} s\n")
 }
 
 /// The command that replays the saved plan. `scenario` is the name or path that the user gave.
@@ -57,14 +59,14 @@ pub fn summary(result: &ShrinkResult, command: &str) -> String {
     let plan = &result.best.case.plan;
     let mut text = String::from("\n");
     if result.cut_short {
-        text.push_str("  the budget is spent; a longer one may find a smaller plan\n\n");
+        text.push_str("  the time budget ran out; a larger --budget may find a smaller plan\n\n");
     }
     let count = |n: usize, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
     let (faults, ops) = result.best.size();
     let faults = count(faults, "fault");
     let ops = count(ops, "operation");
     let sky = match plan.sky {
-        Sky::Calm => ", in calm weather",
+        Sky::Calm => ", without latency jitter",
         Sky::Drawn => "",
     };
     text.push_str(&format!("  smallest   {faults}, {ops}{sky}\n"));
@@ -80,11 +82,11 @@ pub fn summary(result: &ShrinkResult, command: &str) -> String {
     let clients: Vec<String> =
         clients.iter().map(|(client, ops)| format!("c{} {}", client + 1, ops.join(" "))).collect();
     text.push_str(&wrapped(&clients.join("; "), 4, 100));
-    text.push_str(&format!("\n  again      {command}\n"));
+    text.push_str(&format!("\n  rerun      {command}\n"));
     text
 }
 
-/// A line of the plan, as table cells.
+/// Returns the table cells of one fault of the plan.
 fn cells(line: &Fired, boot: u64) -> Vec<String> {
     let mut cells = fired(line);
     if line.trigger.is_empty() {

@@ -1,6 +1,6 @@
-//! The output of `state`. For each host, the simulator's facts come first: boots, tasks and what they wait
-//! for, durable and dirty bytes of each file, connections and memory. Then comes what the node reported: the
-//! last recorded value of each field of each kind of event.
+//! The output of `state`. For each host, it first lists the simulator's view: boots, tasks and what
+//! they wait for, durable and dirty bytes per file, connections and memory. It then lists the
+//! latest value of each field in the events that the node emitted.
 
 use kernel::world::{HostSight, Sight};
 use serde::Serialize;
@@ -43,7 +43,8 @@ fn render_host(host: &HostSight) -> String {
     };
     let tasks = host.tasks.iter().map(|(thread, task, what, n)| {
         let many = if *n > 1 { format!("x{n}") } else { String::new() };
-        let waits = if what.is_empty() { "waits within the node" } else { "waits for " };
+        let waits =
+            if what.is_empty() { "runnable, or waiting for another task" } else { "waits for " };
         row([thread, task, &many, &format!("{waits}{what}")])
     });
     part("tasks (thread, task)", tasks.collect(), None);
@@ -52,7 +53,7 @@ fn render_host(host: &HostSight) -> String {
         row([path, &grouped(*len), &grouped(*durable), &grouped(*dirty)])
     }));
     part("files", files, Some(1));
-    let mut connections = vec![row(["", "open", "bytes out", "frames waiting"])];
+    let mut connections = vec![row(["", "open", "bytes in flight", "messages waiting"])];
     connections.extend(host.connections.iter().map(|(peer, open, bytes, frames)| {
         row([peer, &grouped(*open), &grouped(*bytes), &grouped(*frames)])
     }));
@@ -61,23 +62,24 @@ fn render_host(host: &HostSight) -> String {
     let said = fields(host)
         .into_iter()
         .map(|f| row([&f.source, &f.name, &f.value, &instant(f.at), &f.event]));
-    part("said last (source, field, value, when, in which event)", said.collect(), None);
+    part("latest event fields (source, field, value, time, event)", said.collect(), None);
     text
 }
 
-/// What the host's node claims, and what its process holds; a client's claims nothing.
+/// Returns the rows of a host's memory table: the node's reservations, and the totals of its
+/// process. Client hosts have no reservations.
 fn memory(host: &HostSight) -> Vec<Vec<String>> {
     let (live, garbage, max) = host.memory;
-    let mut rows = vec![row(["", "bytes", "claims"])];
+    let mut rows = vec![row(["", "bytes", "reservations"])];
     let claims = host.claims.iter();
     rows.extend(claims.map(|(what, bytes, count)| row([what, &grouped(*bytes), &grouped(*count)])));
-    let totals = [("live", live), ("garbage", garbage), ("most held", max)];
+    let totals = [("live", live), ("garbage", garbage), ("peak", max)];
     let held = totals.into_iter().filter(|_| max > 0);
     rows.extend(held.map(|(what, bytes)| row([what, &grouped(bytes), ""])));
     rows
 }
 
-/// A field of an event as its node last recorded it.
+/// The latest value of one field of a node's events.
 #[derive(Serialize)]
 struct EventField {
     source: String,
@@ -89,7 +91,8 @@ struct EventField {
     event: String,
 }
 
-/// The last value of each field, over all events of a source; an event without fields stands for itself.
+/// Returns the latest value of each field, across all events of a source. An event without fields
+/// is listed under its own name.
 fn fields(host: &HostSight) -> Vec<EventField> {
     let mut out: Vec<EventField> = Vec::new();
     let mut by_time: Vec<_> = host.said.iter().collect();
@@ -108,7 +111,7 @@ fn fields(host: &HostSight) -> Vec<EventField> {
     out
 }
 
-/// The fields of an event as it is debugged: `Name { a: 1, b: [2, 3] }`.
+/// Parses an event's `Debug` output, such as `Name { a: 1, b: [2, 3] }`, into (field, value) pairs.
 fn split(text: &str, word: &str) -> Vec<(String, String)> {
     let inner = text.split_once(" { ").and_then(|(_, rest)| rest.strip_suffix(" }"));
     let Some(inner) = inner else { return vec![(word.to_string(), "seen".to_string())] };
@@ -260,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_of_events_are_told_apart() {
+    fn event_fields_are_parsed() {
         let pairs = split("Leader { term: 2, voters: [1, 2], text: \"a, b\" }", "leader");
         let text: Vec<String> = pairs.iter().map(|(n, v)| format!("{n}={v}")).collect();
         assert_eq!(text, ["term=2", "voters=[1, 2]", "text=\"a, b\""]);

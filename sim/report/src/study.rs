@@ -1,6 +1,6 @@
-//! Reports of a study: `text` for the terminal, `html`, `json`, `csv`, and `charts` for the Pareto front and
-//! the heat maps. None depends on wall clocks or on how the runs were scheduled, so the same program and seeds
-//! give the same bytes.
+//! Reports of a study: `text` for the terminal, `html`, `json`, `csv`, and `charts` for the Pareto
+//! front and the heat maps. None depends on wall-clock time or on the order in which runs finished,
+//! so the same build and seeds give identical output.
 
 mod charts;
 mod conclusions;

@@ -1,5 +1,5 @@
-//! Reports of a sweep. Each is a function of a [`SweepResult`](kernel::sweep::SweepResult): `summary` for the
-//! terminal, `json`, `html`, and `findings` for CI jobs, with one file for each of its formats.
+//! Reports of a sweep, each rendered from a [`SweepResult`](kernel::sweep::SweepResult): `summary`
+//! for the terminal, `json`, `html`, and `findings` for CI jobs, which has one module per format.
 
 mod coverage;
 mod findings;

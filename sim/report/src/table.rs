@@ -1,12 +1,12 @@
-//! Tables without lines: columns two spaces apart, numbers to the right, indented under what they belong to.
-//! Also the two ways to make text fit: cut to a length, or broken into lines. Widths are counted in
-//! characters, never in bytes, and no line ends in white space.
+//! Borderless text tables, and helpers that truncate or wrap text. Columns are two spaces apart and
+//! numbers are right-aligned. Widths are counted in characters, not bytes, and no line has trailing
+//! whitespace.
 
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Padding, Style};
 
-/// Renders rows, each line indented; columns from `right` on are aligned to the right.
+/// Renders rows as an indented table. Columns from index `right` onwards are right-aligned.
 pub fn table(rows: Vec<Vec<String>>, indent: usize, right: Option<usize>) -> String {
     let mut builder = Builder::default();
     for row in rows {
@@ -22,7 +22,7 @@ pub fn table(rows: Vec<Vec<String>>, indent: usize, right: Option<usize>) -> Str
     text.lines().map(|line| format!("{}\n", format!("{pad}{line}").trim_end())).collect()
 }
 
-/// A table with something below each of its lines; nothing is an empty text.
+/// Inserts one text from `below` after each line of `table`. An empty text inserts nothing.
 pub fn explained(table: &str, below: impl IntoIterator<Item = String>) -> String {
     let below = below.into_iter().chain(std::iter::repeat(String::new()));
     table.lines().zip(below).map(|(line, text)| format!("{line}\n{text}")).collect()
@@ -33,7 +33,8 @@ pub fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
     cells.iter().map(|c| (*c).to_string()).collect()
 }
 
-/// Runs of white space as one space; what is longer than `most` characters ends in `..`.
+/// Collapses whitespace, and truncates the text to `max_chars` characters, ending in `..` if it was
+/// longer.
 pub fn short(text: &str, most: usize) -> String {
     let flat = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if flat.chars().count() <= most {
@@ -43,7 +44,7 @@ pub fn short(text: &str, most: usize) -> String {
     format!("{}..", head.trim_end())
 }
 
-/// Text broken into lines of at most `width` characters, each indented.
+/// Wraps text into indented lines of at most `width` characters.
 pub fn wrapped(text: &str, indent: usize, width: usize) -> String {
     let pad = " ".repeat(indent);
     let mut out = String::new();
@@ -78,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn long_text_is_broken_or_cut() {
+    fn long_text_is_wrapped_or_truncated() {
         assert_eq!(wrapped("one two three", 1, 9), " one two\n three\n");
         assert_eq!(short("a  long\n text", 8), "a long..");
     }

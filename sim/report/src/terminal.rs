@@ -1,9 +1,9 @@
-//! Where text leaves the program. A reader who closes stdout early, as `head` does, has seen enough: the
-//! program ends quietly and with 0, whatever it was doing; else the code would hang on how much a pipe
-//! holds. A full disk behind stdout is an error of input/output. Colours are the few of a plain terminal
-//! and appear only there, and never when `NO_COLOR` is set.
+//! All writes to stdout and stderr. If the reader closes stdout early, as `head` does, the program
+//! exits silently with 0; otherwise the exit code would depend on the pipe's buffer size. Any other
+//! write error, such as a full disk, is an I/O error. Colours are basic ANSI colours, used only on
+//! a terminal and never when `NO_COLOR` is set.
 //!
-//! Output quotes what users' programs print, so all of it goes through [`inert`].
+//! The output quotes text from users' programs, so all of it is escaped by [`escape_controls`].
 
 use std::borrow::Cow;
 use std::io::{self, ErrorKind, IsTerminal, Write};
@@ -19,18 +19,20 @@ pub fn out(text: &str) {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => std::process::exit(exit::OK),
         Err(error) => {
-            err(&format!("error: stdout: {error}\n"));
+            err(&format!("error: cannot write to stdout: {error}\n"));
             std::process::exit(exit::IO);
         }
     }
 }
 
-/// Writes errors and progress to stderr; if that is gone there is nobody left to tell.
+/// Writes errors and progress to stderr. Write errors are ignored, because there is nowhere to
+/// report them.
 pub fn err(text: &str) {
     err_raw(&inert(text, Paint::Off));
 }
 
-/// Writes the program's own terminal controls and workflow commands to stderr, unescaped.
+/// Writes to stderr without escaping, for the program's own terminal controls and workflow
+/// commands.
 pub(crate) fn err_raw(text: &str) {
     let mut stderr = io::stderr().lock();
     let _ = stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush());
@@ -39,9 +41,10 @@ pub(crate) fn err_raw(text: &str) {
 /// The escape sequences of [`Paint`].
 const COLOURS: [&str; 6] = ["\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[32m", "\x1b[33m", "\x1b[1;31m"];
 
-/// Text that neither a terminal nor a CI runner acts on. Control characters become `\u001b`, except for
-/// newlines, tabs and our own colours. So does the first character of a workflow command: `::` at the start
-/// of a line, or `##[` and `##vso[` anywhere. Inside a JSON string these escapes mean the same text.
+/// Escapes text so that neither a terminal nor a CI runner interprets it. Control characters become
+/// escapes such as `\u001b`, except for newlines, tabs and the colours of [`Paint`]. So does the
+/// first character of a workflow command: `::` at the start of a line, or `##[` and `##vso[`
+/// anywhere. Inside a JSON string, these escapes decode to the original text.
 fn inert(text: &str, paint: Paint) -> Cow<'_, str> {
     let mut escaped = String::new();
     let mut copied = 0;
@@ -64,7 +67,7 @@ fn inert(text: &str, paint: Paint) -> Cow<'_, str> {
     if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(escaped + &text[copied..]) }
 }
 
-/// Whether to colour.
+/// Whether output is coloured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Paint {
     /// Plain text.
@@ -74,7 +77,7 @@ pub enum Paint {
 }
 
 impl Paint {
-    /// As stdout wants it.
+    /// Returns `On` if stdout is a terminal and `NO_COLOR` is unset or empty.
     pub fn stdout() -> Paint {
         let refused = std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
         if !refused && io::stdout().is_terminal() { Paint::On } else { Paint::Off }
@@ -87,27 +90,27 @@ impl Paint {
         }
     }
 
-    /// Good news.
+    /// Colours text green, for a success.
     pub fn good(self, text: &str) -> String {
         self.code("32", text)
     }
 
-    /// Bad news.
+    /// Colours text bold red, for a failure.
     pub fn bad(self, text: &str) -> String {
         self.code("1;31", text)
     }
 
-    /// To be noticed.
+    /// Colours text yellow, for a warning.
     pub fn warn(self, text: &str) -> String {
         self.code("33", text)
     }
 
-    /// Beside the point.
+    /// Dims text, for legends and hints.
     pub fn dim(self, text: &str) -> String {
         self.code("2", text)
     }
 
-    /// Headings.
+    /// Makes text bold, for headings.
     pub fn bold(self, text: &str) -> String {
         self.code("1", text)
     }
@@ -118,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_programs_text_stays_text() {
+    fn controls_and_workflow_commands_are_escaped() {
         let text = "a\x1b[2J\r\x07\u{9b}\n  ::error::x ##[error] std::io\n";
         let escaped =
             "a\\u001b[2J\\u000d\\u0007\\u009b\n  \\u003a:error::x \\u0023#[error] std::io\n";

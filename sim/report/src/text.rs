@@ -1,10 +1,11 @@
-//! Numbers, quantities and times as people read them.
+//! Formats numbers, quantities and times for display.
 
-pub use kernel::text::{clipped, grouped};
+pub use host::human::{counted, grouped};
+pub use kernel::text::clipped;
 
-/// Text with its long exact quantities as people read them: times from 1 ms up in milliseconds to three
-/// places, shorter ones in microseconds, sizes from 1 000 bytes up in kilobytes. Only what is shown goes
-/// through here, never what replays.
+/// Rewrites exact quantities in `text`, such as `67101609ns`, in larger units with three decimals:
+/// times from 1 ms in `ms`, shorter ones in `us`, and sizes from 1,000 bytes in `KB`. Use it only
+/// for display, never for values that are replayed.
 pub(crate) fn legible(text: &str) -> String {
     let word = |word: &str| {
         let (head, comma) = word.strip_suffix(',').map_or((word, ""), |head| (head, ","));
@@ -16,7 +17,7 @@ pub(crate) fn legible(text: &str) -> String {
                 format!("{}.{:03} us{comma}", ns / 1_000, ns % 1_000)
             }
             (_, Some(bytes)) if bytes >= 1_000 => {
-                format!("{}.{:03} kB{comma}", bytes / 1_000, bytes % 1_000)
+                format!("{}.{:03} KB{comma}", bytes / 1_000, bytes % 1_000)
             }
             _ => word.to_string(),
         }
@@ -24,32 +25,28 @@ pub(crate) fn legible(text: &str) -> String {
     text.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// A number with a plural phrase, whose first plural noun is made singular for 1: "1 write acknowledged".
-pub fn counted(count: u64, what: &str) -> String {
-    let mut words: Vec<&str> = what.split(' ').collect();
-    if let Some(noun) = words.iter_mut().find(|word| word.ends_with('s')).filter(|_| count == 1) {
-        *noun = &noun[..noun.len() - 1];
-    }
-    format!("{} {}", grouped(count), words.join(" "))
-}
-
-/// Nanoseconds as `61.234 s`.
+/// Formats nanoseconds as `61.234 s`.
 pub fn seconds(ns: u64) -> String {
     format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
 }
 
-/// Nanoseconds as `20.301 305`: seconds, milliseconds, microseconds.
+/// Formats nanoseconds as `20.301 305`: seconds, milliseconds and microseconds.
 pub fn instant(ns: u64) -> String {
     let us = ns / 1_000;
     format!("{}.{:03} {:03}", us / 1_000_000, us / 1_000 % 1_000, us % 1_000)
 }
 
-/// A number of a unit, for people.
+/// Formats a metric's value in its unit (`ms`, `bytes` or `1/s`). Other units print the bare
+/// number.
 pub fn quantity(value: f64, unit: &str) -> String {
     match unit {
         "ms" => format!("{value:.3} ms"),
-        "bytes" => format!("{:.1} MB", value / 1e6),
-        "1/s" => format!("{value:.1} /s"),
+        "bytes" => host::human::bytes(value.round() as u64),
+        "1/s" => {
+            let rate = host::human::significant(value, 3);
+            // `grouped` expects a whole number. A rate with decimals is below 100.
+            format!("{}/s", if rate.contains('.') { rate } else { grouped(rate) })
+        }
         _ => format!("{value}"),
     }
 }
@@ -59,19 +56,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_quantities_become_legible_and_words_stay() {
+    fn only_long_quantities_are_rewritten() {
         assert_eq!(legible("n3, 67101609ns more"), "n3, 67.101 ms more");
-        assert_eq!(legible("1500us, 24987B"), "1.500 ms, 24.987 kB");
+        assert_eq!(legible("1500us, 24987B"), "1.500 ms, 24.987 KB");
         assert_eq!(legible("12345ns 999B 50ms 900us"), "12.345 us 999B 50ms 900us");
         assert_eq!(legible("n1,n3 both 0B"), "n1,n3 both 0B");
     }
 
     #[test]
-    fn numbers_for_people() {
-        assert_eq!(counted(1, "client runs failed"), "1 client run failed");
-        assert_eq!(counted(1_000, "writes"), "1 000 writes");
-        assert_eq!(grouped(7), "7");
-        assert_eq!(grouped(1_234_567), "1 234 567");
+    fn times_and_quantities_are_formatted() {
+        assert_eq!(quantity(12_000.0, "bytes"), "12 KB");
+        assert_eq!(quantity(1_234.4, "1/s"), "1,234/s");
+        assert_eq!(quantity(27.94, "1/s"), "27.9/s");
         assert_eq!(seconds(61_234_567_890), "61.234 s");
         assert_eq!(instant(20_301_305_999), "20.301 305");
     }

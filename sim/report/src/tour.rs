@@ -1,6 +1,6 @@
-//! The output of `tour`: each storm above its cure in one table, the timeline of the first storm, and the
-//! commands to try next. Nothing here knows a scenario: what a cure changes is read from both files, and every
-//! figure is a metric of the runs.
+//! The output of `tour`: a table with each failure scenario above its fix, the timeline of the
+//! first failure, and the commands to try next. No scenario is hard-coded: the settings that a fix
+//! changes come from comparing both files, and every value is a metric of the runs.
 
 use host::text::quoted;
 use kernel::run::show;
@@ -12,14 +12,14 @@ use kernel::tour::{StormResult, TourResult};
 use crate::run::page::{Page, capitals};
 use crate::table::{short, table, wrapped};
 
-/// The figures of the table, where runs have them.
+/// The metrics in the table, if any run has them.
 const COLUMNS: [&str; 5] =
     ["leader_changes", "no_leader_total", "lease_gap_max", "wal_bytes_max", "write_p99"];
-/// Lines of the story.
+/// The maximum number of lines in the timeline.
 const STORY_LINES: usize = 15;
-/// Settings of a row that are named at most.
+/// The maximum number of settings listed per row.
 const SETTINGS_MAX: usize = 2;
-/// Columns of text.
+/// The width at which text wraps, in characters.
 const WIDTH: usize = 110;
 
 /// One line of JSON per storm.
@@ -52,7 +52,8 @@ pub fn text(session: &Session, result: &TourResult) -> String {
     text
 }
 
-/// The figures that the table shows: those of the list that some run has, else the scenarios' own.
+/// Returns the metrics for the table: those in `COLUMNS` that some run has, or else the scenarios'
+/// own columns.
 fn columns(storms: &[StormResult]) -> Vec<String> {
     let has = |name: &str| storms.iter().any(|s| s.storm.outcome.measure(name).is_some());
     let mut columns: Vec<String> =
@@ -67,7 +68,8 @@ fn columns(storms: &[StormResult]) -> Vec<String> {
     columns
 }
 
-/// The table: for every run a line of figures, and a line of what distinguishes it from its sibling.
+/// Renders the table. Each run has a line of metrics, and a line with the settings in which it
+/// differs from its counterpart.
 fn rows(storms: &[StormResult], columns: &[String]) -> String {
     let split = |name: &String| match name.rsplit_once('_') {
         Some((head, tail)) => (format!("{head}_"), tail.to_string()),
@@ -96,7 +98,8 @@ fn rows(storms: &[StormResult], columns: &[String]) -> String {
     table(rows, 2, Some(3))
 }
 
-/// The settings in which a scenario and its cure differ, as each has them.
+/// Returns the settings in which a scenario and its fix differ, as (the scenario's values, the
+/// fix's values).
 fn settings(storm: &Scenario, cure: Option<&Scenario>) -> (String, String) {
     let differences = cure.map_or_else(Vec::new, |cure| differences(storm, cure));
     let of = |value: fn(&Difference) -> &Option<String>| {
@@ -114,7 +117,7 @@ fn settings(storm: &Scenario, cure: Option<&Scenario>) -> (String, String) {
     (of(|d| &d.here), of(|d| &d.there))
 }
 
-/// Three commands, each with what it is for.
+/// Renders the suggested next commands, each with its purpose.
 fn next(session: &Session, storms: &[StormResult], columns: &[String], seed: u64) -> String {
     let first = &storms[0].storm.scenario.name;
     let last = &storms[storms.len() - 1].storm.scenario;

@@ -9,14 +9,15 @@ use crate::diff;
 use crate::terminal::Paint;
 use crate::text::grouped;
 
-/// A possible cause of every difference, in a build that cannot seed tokio.
+/// A hint appended to every mismatch if this build cannot seed tokio's randomness.
 const UNSEEDED_TOKIO: &str = if cfg!(tokio_unstable) {
     ""
 } else {
     "if the node uses `tokio::select!` or `watch`, build it with `--cfg tokio_unstable`, which seeds them\n"
 };
 
-/// The result as text. `program`, `asked` and `changes` make up the command that repeats the check.
+/// Renders the result as text. `program`, `scenario_arg` and `changes` form the command that
+/// repeats the check.
 pub fn text(result: &VerifyResult, program: &str, asked: &str, changes: &Changes) -> String {
     let paint = Paint::stdout();
     let VerifyResult { scenario, seed, digest, .. } = result;
@@ -29,7 +30,7 @@ pub fn text(result: &VerifyResult, program: &str, asked: &str, changes: &Changes
         );
     };
     format!(
-        "{}  {scenario} seed {seed}\n  {}\n  again  {program} verify {} --seed {seed}{}\n",
+        "{}  {scenario} seed {seed}\n  {}\n  rerun  {program} verify {} --seed {seed}{}\n",
         paint.bad("NOT DETERMINISTIC"),
         describe(mismatch).trim_end().replace('\n', "\n  "),
         quoted(asked),
@@ -62,11 +63,13 @@ fn describe(mismatch: &Mismatch) -> String {
     let text = match mismatch {
         Mismatch::HashState { at_start } => {
             let when = if *at_start { "before the run" } else { "during the run" };
-            format!("hash state: the canaries of two runs in one process differ, {when}\n")
+            format!(
+                "hash state: two runs in one process had different hash iteration orders {when}\n"
+            )
         }
-        Mismatch::SameProcess(runs) => divergence("two runs in one process, A and B", runs),
+        Mismatch::SameProcess(runs) => divergence("two runs (A and B) in the same process", runs),
         Mismatch::PerturbedProcess(runs) => {
-            divergence("a run here, A, and one in a perturbed process, B", runs)
+            divergence("a run in this process (A) and one in a perturbed process (B)", runs)
         }
         other => format!("{other:?}"),
     };
@@ -76,7 +79,7 @@ fn describe(mismatch: &Mismatch) -> String {
 fn divergence(subject: &str, runs: &Divergence) -> String {
     let entries = match &runs.parting {
         Some(parting) => diff::divergence(parting),
-        None => "made again, their entries do not differ\n".to_string(),
+        None => "the difference did not recur when both runs were repeated\n".to_string(),
     };
     format!("{subject}: {}\n{entries}", runs.difference.text)
 }

@@ -1,42 +1,42 @@
-//! A scale for numbers: where on an axis a value lies, from 0 to 1, and which round numbers are written
-//! along it. Text, pages and small pictures draw by the same positions, so none of them computes its own.
+//! A chart axis: maps values to positions from 0 to 1 and chooses round tick values. The terminal,
+//! HTML and SVG charts share it.
 //!
-//! Values that span decades stand by their logarithm. What is less than the least of them, zero above all,
-//! then has a short foot of its own, in which the scale is even: a cell without a needless election belongs
-//! into the picture. Left out: dates, and negative numbers by logarithm.
+//! Values that span orders of magnitude get a logarithmic scale. It then starts with a short linear
+//! segment, so that zero (for example, a cell with no needless elections) can still be plotted.
+//!
+//! Not supported: dates, and negative values on a logarithmic scale.
 
-/// From this ratio of the greatest to the least value on, the scale is logarithmic.
+/// The scale is logarithmic if the largest value is at least this multiple of the smallest positive
+/// one.
 const DECADES: f64 = 20.0;
-/// The part of a logarithmic axis for what is less than its least value.
+/// The fraction of a logarithmic axis taken by the linear segment that starts at zero.
 const FOOT: f64 = 0.1;
-/// Parts of an even axis, about.
+/// The approximate number of intervals between ticks on a linear axis.
 const PARTS: f64 = 5.0;
-/// An even axis begins at zero unless its values are this far from it, as a share of the greatest.
+/// A linear axis starts at zero unless its smallest value is at least this fraction of its largest.
 const FAR: f64 = 0.5;
-/// Round numbers within a decade.
+/// The mantissas of round numbers.
 const ROUND: [f64; 4] = [1.0, 2.0, 5.0, 10.0];
 
 /// The scale of an axis.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Axis {
-    /// Where it begins.
     least: f64,
-    /// Where it ends.
     most: f64,
-    /// What the values are divided into.
     kind: Kind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
-    /// Even, with a round number at each multiple of this.
+    /// Linear, with this step between ticks.
     Even(f64),
-    /// By the logarithm from this number on.
+    /// Logarithmic from this value upwards.
     Log(f64),
 }
 
 impl Axis {
-    /// An axis for these values, on which `beside`, the ends of their intervals, has room as well.
+    /// Creates an axis for `values`. Its range also covers `interval_ends`, the bounds of their
+    /// confidence intervals.
     pub fn of(values: &[f64], beside: &[f64]) -> Axis {
         let finite = |from: &[f64]| from.iter().copied().filter(|v| v.is_finite()).collect();
         let values: Vec<f64> = finite(values);
@@ -66,12 +66,12 @@ impl Axis {
         Axis { least, most, kind: Kind::Even(step) }
     }
 
-    /// Whether it goes by the logarithm.
+    /// Whether the scale is logarithmic.
     pub fn is_log(&self) -> bool {
         matches!(self.kind, Kind::Log(_))
     }
 
-    /// Where a value lies, from 0 to 1; what is beyond an end lies at it.
+    /// Returns the position of `value`, from 0 to 1. Values outside the range are clamped.
     pub fn at(&self, value: f64) -> f64 {
         let place = match self.kind {
             Kind::Even(_) => (value - self.least) / (self.most - self.least),
@@ -85,11 +85,11 @@ impl Axis {
                 }
             }
         };
-        // A logarithm's last bit is the machine's; what is drawn is everyone's.
+        // The last bit of a logarithm depends on the platform. Round, so that the output does not.
         (place.clamp(0.0, 1.0) * 1e6).round() / 1e6
     }
 
-    /// Round numbers along it, at most so many.
+    /// Returns at most `limit` round tick values.
     pub fn ticks(&self, most: usize) -> Vec<f64> {
         match self.kind {
             Kind::Even(step) => {
@@ -118,19 +118,20 @@ impl Axis {
     }
 }
 
-/// A power of ten; by division where it is below one, for those are exact as written.
+/// Returns 10^`exponent`. Negative exponents use division, which gives the same result as the
+/// decimal literal.
 fn power(exponent: i32) -> f64 {
     if exponent < 0 { 1.0 / 10f64.powi(-exponent) } else { 10f64.powi(exponent) }
 }
 
-/// The greatest round number that is not above a positive one.
+/// Returns the largest round number that is at most `value`, which must be positive.
 fn round_below(value: f64) -> f64 {
     let decade = power(value.log10().floor() as i32);
     let heads = ROUND.iter().rev().map(|head| head * decade);
     heads.into_iter().find(|round| *round <= value * 1.000_001).unwrap_or(decade)
 }
 
-/// The least round number that is not below a positive one.
+/// Returns the smallest round number that is at least `value`, which must be positive.
 fn round_above(value: f64) -> f64 {
     let decade = power(value.log10().floor() as i32);
     let mut heads = ROUND.iter().map(|head| head * decade);
@@ -144,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn even_axes_have_round_ends() {
+    fn linear_axis_has_round_ends() {
         let axis = Axis::of(&[217.0, 391.0, 750.0], &[]);
         assert!(!axis.is_log());
         assert_eq!(axis.ticks(9), [0.0, 200.0, 400.0, 600.0, 800.0]);
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn decades_go_by_the_logarithm_and_zero_has_a_place() {
+    fn wide_range_is_logarithmic_and_includes_zero() {
         let axis = Axis::of(&[1.0, 10.0, 100.0], &[]);
         assert!(axis.is_log());
         assert_eq!((axis.at(1.0), axis.at(10.0), axis.at(100.0)), (0.0, 0.5, 1.0));
@@ -165,9 +166,9 @@ mod tests {
     }
 
     proptest! {
-        /// More is never further back, nothing is off the axis, and no number is written twice.
+        /// Positions are monotonic and within 0..=1, and ticks are distinct.
         #[test]
-        fn places_follow_values(
+        fn positions_are_monotonic(
             mut values in prop::collection::vec(
                 prop_oneof![Just(0.0), 1e-6f64..1e12, 10.0f64..20.0, -5.0f64..5.0],
                 1..20,

@@ -1,89 +1,91 @@
-//! A heat map as SVG: cells with their values in them, one panel for each combination of what is neither x
-//! nor y, a legend with units. Coordinates and colours are whole numbers and nothing in it tells of the day,
-//! so the same table gives the same bytes. Text is drawn in whatever monospaced font there is.
+//! Renders a heat map as SVG: tiles labelled with their values, one panel per combination of the
+//! parameters other than x and y, and a legend with units. Coordinates and colours are integers and
+//! there is no timestamp, so the output is reproducible byte for byte. Text uses the viewer's
+//! monospace font.
 //!
-//! Colours run from pale to dark over the values of all panels, evenly or by their logarithm; a value is
-//! always written too, so nobody has to read it off a colour. Left out: interaction, and axes for values
-//! that are no words.
+//! Colours run from light to dark across all panels, on a linear or logarithmic scale. Every tile
+//! also prints its value.
+//!
+//! Not supported: interaction, and continuous axes.
 
 use std::fmt::Write;
 
-/// A tile in pixels.
+/// The width and height of a tile, in pixels.
 const TILE: (i64, i64) = (112, 46);
-/// A character of the font in pixels, about.
+/// The approximate width of a character, in pixels.
 const CHAR: i64 = 8;
-/// Around everything.
+/// The margin around the image, in pixels.
 const EDGE: i64 = 16;
-/// A line of text.
+/// The height of a line of text, in pixels.
 const LINE: i64 = 20;
-/// Steps of the legend.
+/// The number of colour swatches in the legend.
 const STEPS: i64 = 5;
-/// Colours from the least to the greatest value.
+/// The RGB gradient stops, from the smallest value to the largest.
 const STOPS: [[i64; 3]; 4] = [[255, 250, 220], [254, 196, 79], [217, 95, 14], [96, 28, 6]];
-/// The scale of levels between two colours.
+/// The colour level of the largest value. The smallest value has level 0.
 const FULL: i64 = 30_000;
 
-/// What a tile is besides its value.
+/// How a tile is highlighted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// Nothing.
+    /// Not highlighted.
     None,
-    /// Recommended.
+    /// The recommended cell.
     Best,
-    /// It breaks a constraint.
+    /// The cell violates a constraint.
     Broken,
 }
 
-/// A cell of the map.
+/// One cell of a heat map.
 #[derive(Clone, Debug)]
 pub struct Tile {
-    /// In thousandths; `None`: not measured.
+    /// The value in thousandths, or `None` if it was not measured.
     pub value: Option<i64>,
-    /// The value as written.
+    /// The formatted value.
     pub text: String,
-    /// In small below it.
+    /// Small text below the value.
     pub note: String,
-    /// What else it is.
+    /// The tile's highlight.
     pub mark: Mark,
 }
 
-/// A map of its own, with the same colours as the others.
+/// One grid of tiles. All panels of a heat map share a colour scale.
 #[derive(Clone, Debug)]
 pub struct Panel {
-    /// What sets it apart; may be empty.
+    /// The values of the parameters that are fixed in this panel. May be empty.
     pub title: String,
-    /// Names of its columns.
+    /// The column labels.
     pub xs: Vec<String>,
-    /// Names of its rows.
+    /// The row labels.
     pub ys: Vec<String>,
-    /// Column, row, and what is there.
+    /// The tiles, as (column, row, tile).
     pub tiles: Vec<(usize, usize, Tile)>,
 }
 
-/// A heat map.
+/// A heat map of one metric over two parameters.
 #[derive(Clone, Debug)]
 pub struct Heat {
-    /// Above everything.
+    /// The title at the top of the image.
     pub title: String,
-    /// What the values are, with their unit.
+    /// The name and unit of the plotted metric.
     pub what: String,
-    /// What goes to the right.
+    /// The label of the horizontal axis.
     pub x: String,
-    /// What goes down.
+    /// The label of the vertical axis.
     pub y: String,
-    /// Whether colours follow the logarithm.
+    /// Whether the colour scale is logarithmic.
     pub log: bool,
-    /// In order, one below the other.
+    /// The panels, from top to bottom.
     pub panels: Vec<Panel>,
 }
 
 impl Panel {
-    /// Without tiles yet.
+    /// Creates a panel without tiles.
     pub fn new(title: String) -> Panel {
         Panel { title, xs: Vec::new(), ys: Vec::new(), tiles: Vec::new() }
     }
 
-    /// Adds a tile; columns and rows are in the order of their first tiles.
+    /// Adds a tile. Columns and rows are ordered by first use.
     pub fn put(&mut self, x: String, y: String, tile: Tile) {
         let place = |of: &mut Vec<String>, name: String| {
             of.iter().position(|known| *known == name).unwrap_or_else(|| {
@@ -103,7 +105,7 @@ impl Panel {
 }
 
 impl Heat {
-    /// The picture.
+    /// Renders the heat map as an SVG document.
     pub fn svg(&self) -> String {
         let names = self.panels.iter().flat_map(|p| &p.ys).chain([&self.y]);
         let gutter = EDGE + CHAR * names.map(|n| width(n)).max().unwrap_or(0) + CHAR;
@@ -202,7 +204,8 @@ impl Heat {
                 "<rect x=\"{x}\" y=\"{y}\" width=\"{w}\" height=\"{LINE}\" \
                  fill=\"#{r:02x}{g:02x}{b:02x}\" stroke=\"#fff\"/>"
             );
-            // By the logarithm only the ends have values that are no surprise.
+            // On a logarithmic scale, label only the two ends: the interpolated values between them
+            // would be misleading.
             if !self.log || step == 0 || step == STEPS - 1 {
                 let light = if level > FULL / 2 { "mid light" } else { "mid" };
                 line(body, (x + w / 2, y + 14), light, &thousandths(share(least, most)));
@@ -212,16 +215,16 @@ impl Heat {
         let marks: Vec<Mark> = marks.collect();
         let mut words = Vec::new();
         if self.log {
-            words.push("colours by logarithm");
+            words.push("logarithmic colour scale");
         }
         if marks.contains(&Mark::Best) {
-            words.push("framed: recommended");
+            words.push("outlined: recommended");
         }
         if marks.contains(&Mark::Broken) {
-            words.push("x: breaks a constraint");
+            words.push("x: violates a constraint");
         }
         if self.panels.iter().flat_map(|p| &p.tiles).any(|(_, _, t)| !t.note.is_empty()) {
-            words.push("[95 % interval of the mean]");
+            words.push("[95% confidence interval of the mean]");
         }
         line(body, (EDGE, top + 2 * LINE + 18), "small", &words.join("; "));
     }
@@ -232,12 +235,13 @@ impl Heat {
         Some((*values.iter().min()?, *values.iter().max()?))
     }
 
-    /// Red, green and blue of a value.
+    /// Returns the RGB colour of a value.
     pub fn colour(&self, value: i64) -> [i64; 3] {
         colour(self.level(value))
     }
 
-    /// Where a value lies between the least, 0, and the greatest, `FULL`.
+    /// Maps a value to a colour level, from 0 for the smallest value to `LEVEL_MAX` for the
+    /// largest.
     fn level(&self, value: i64) -> i64 {
         let Some((least, most)) = self.bounds() else { return 0 };
         let at = |v: i64| {
@@ -261,7 +265,7 @@ fn line(body: &mut String, (x, y): (i64, i64), class: &str, text: &str) {
     let _ = writeln!(body, "<text x=\"{x}\" y=\"{y}\" class=\"{class}\">{text}</text>");
 }
 
-/// The colour of a level from 0 to `FULL`.
+/// Returns the RGB colour of a level from 0 to `LEVEL_MAX`.
 fn colour(level: i64) -> [i64; 3] {
     let span = FULL / (STOPS.len() as i64 - 1);
     let first = (level / span).clamp(0, STOPS.len() as i64 - 2) as usize;
@@ -271,10 +275,11 @@ fn colour(level: i64) -> [i64; 3] {
     std::array::from_fn(|i| a[i] + (b[i] - a[i]) * within / span)
 }
 
-/// The binary logarithm in 65,536ths, from 1 up.
+/// Returns the base-2 logarithm of `n` (at least 1) as a fixed-point number with 16 fractional
+/// bits.
 fn log2(n: u64) -> i64 {
     let whole = n.ilog2();
-    // The fraction bit by bit: squaring doubles the logarithm.
+    // Compute the fraction bit by bit: squaring `x` doubles its logarithm.
     let mut x = (u128::from(n) << 32) >> whole;
     let mut fraction = 0;
     for _ in 0..16 {
@@ -287,7 +292,7 @@ fn log2(n: u64) -> i64 {
     (i64::from(whole) << 16) | fraction
 }
 
-/// Thousandths as a number with up to two places.
+/// Formats `n / 1000` with up to two decimals.
 fn thousandths(n: i64) -> String {
     if n.abs() >= 100_000 {
         return (n / 1_000).to_string();
@@ -322,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn logarithms_and_numbers() {
+    fn fixed_point_log2_and_formatting() {
         assert_eq!((log2(1), log2(2), log2(1 << 40)), (0, 65_536, 40 << 16));
         assert_eq!(log2(3), 103_872, "1.58496 in 65,536ths");
         assert_eq!(thousandths(1_500), "1.5");
@@ -331,16 +336,16 @@ mod tests {
     }
 
     #[test]
-    fn text_is_escaped_and_values_are_there() {
+    fn svg_escapes_text_and_prints_values() {
         let svg = heat(&[1_000, 7_777], false).svg();
         assert!(svg.contains("p &lt; q") && svg.contains(">7777</text>"), "{svg}");
         assert_eq!(svg, heat(&[1_000, 7_777], false).svg());
     }
 
     proptest! {
-        /// More is never paler, and the ends are the ends.
+        /// A larger value never gets a lighter colour, and the extremes get the extreme levels.
         #[test]
-        fn levels_follow_values(
+        fn levels_are_monotonic(
             values in prop::collection::vec(0i64..1_000_000_000_000, 2..20),
             log in any::<bool>(),
         ) {

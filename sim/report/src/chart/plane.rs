@@ -1,45 +1,46 @@
-//! A Pareto front: cells by two columns, the first to the right and the second upwards; in the terminal in
-//! sixteen lines of plain characters at most. Less is better in both, so what is good lies at the lower
-//! left. Cells are drawn with the marks that they have in the table, and where several share a place, with
-//! the one that matters most: recommended, today's, on the front, none, breaking a constraint.
+//! A scatter plot of a study's cells by two columns, which shows their Pareto front. Lower is
+//! better on both axes, so the best cells are at the lower left.
 //!
-//! Left to pages: intervals, which stand in the table, and which cell is which but for the recommended one.
+//! In the terminal, the plot is 16 lines of ASCII, and each cell is drawn with its mark from the
+//! table. If cells overlap, the most important mark wins: recommended, current setting, on the
+//! front, unmarked, violating a constraint. Only the HTML version shows confidence intervals and
+//! cell names.
 
 use crate::chart::axis::Axis;
 
-/// Lines of the picture between its name and its lower edge.
+/// The height of the plot area, in lines.
 const ROWS: usize = 12;
-/// Characters from its left to its right edge.
+/// The width of the plot area, in characters.
 const COLUMNS: usize = 64;
-/// What a cell without a mark is drawn as.
+/// The symbol of an unmarked cell.
 const PLAIN: char = 'o';
 /// Marks from the least to the most important.
 const MARKS: [char; 5] = ['x', PLAIN, '*', 't', '>'];
 
-/// Cells by two columns.
+/// A scatter plot of a study's cells by two of its columns.
 #[derive(Clone, Debug)]
 pub struct Plane {
-    /// The columns, with their units.
+    /// The labels of the x and y axes, with units.
     pub names: [String; 2],
-    /// The cells.
+    /// One point per cell.
     pub spots: Vec<Spot>,
 }
 
-/// A cell with all that a page shows of it.
+/// One cell of a study in a scatter plot.
 #[derive(Clone, Debug)]
 pub struct Spot {
-    /// To the right: the mean and the ends of its interval.
+    /// The x value: the mean, and the lower and upper bounds of its confidence interval.
     pub x: [f64; 3],
-    /// Upwards.
+    /// The y value, in the same form as `x`.
     pub y: [f64; 3],
-    /// Its marks in the table, the most important first.
+    /// The cell's marks in the table, the most important first.
     pub marks: String,
-    /// Which cell it is.
+    /// The cell's parameter values.
     pub name: String,
 }
 
 impl Plane {
-    /// For the terminal, indented.
+    /// Renders the plot for the terminal, indented by two spaces.
     pub fn text(&self) -> String {
         let point = |s: &Spot| Point { x: s.x[0], y: s.y[0], mark: s.marks.chars().next() };
         let points: Vec<Point> = self.spots.iter().map(point).collect();
@@ -48,18 +49,18 @@ impl Plane {
     }
 }
 
-/// A cell as the terminal shows it.
+/// A point of the terminal plot, which has no confidence intervals.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Point {
-    /// To the right.
+    /// The value on the horizontal axis.
     pub x: f64,
-    /// Upwards.
+    /// The value on the vertical axis.
     pub y: f64,
-    /// The first of its marks in the table; none if it has none.
+    /// The cell's most important mark, if it has any.
     pub mark: Option<char>,
 }
 
-/// Draws points; the names of the two columns have their units with them.
+/// Renders `points` as an ASCII plot. `x` and `y` are the axis labels, with units.
 fn front_text([x, y]: [&str; 2], points: &[Point]) -> String {
     let values = |of: fn(&Point) -> f64| points.iter().map(of).collect::<Vec<_>>();
     let across = Axis::of(&values(|p| p.x), &[]);
@@ -89,7 +90,7 @@ fn front_text([x, y]: [&str; 2], points: &[Point]) -> String {
         text.push('\n');
     }
     text.push_str(&format!("{:gutter$} +{}\n", "", "-".repeat(COLUMNS)));
-    // From the place of the lower left corner on.
+    // Offsets in this line are relative to the lower left corner of the plot.
     let mut below = String::new();
     for tick in across.ticks(COLUMNS / 10) {
         let word = written(tick);
@@ -104,12 +105,12 @@ fn front_text([x, y]: [&str; 2], points: &[Point]) -> String {
     text + &format!("{name:>0$}\n", gutter + 2 + COLUMNS)
 }
 
-/// A column's name, and that its axis is no even one.
+/// Returns the label of an axis, with a note if the scale is logarithmic.
 pub fn named(name: &str, axis: &Axis) -> String {
-    if axis.is_log() { format!("{name}, by logarithm") } else { name.to_string() }
+    if axis.is_log() { format!("{name} (log scale)") } else { name.to_string() }
 }
 
-/// A round number without digits that say nothing.
+/// Formats a tick value, rounded to six significant digits to hide floating-point noise.
 pub fn written(value: f64) -> String {
     let exact: f64 = format!("{value:.5e}").parse().unwrap_or(value);
     exact.to_string()
@@ -122,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_front_lies_at_the_lower_left() {
+    fn pareto_front_is_at_the_lower_left() {
         let point = |x, y, mark| Point { x, y, mark };
         let points = [
             point(170.0, 1.2e3, Some('x')),
@@ -133,7 +134,7 @@ mod tests {
             point(760.0, 90.0, None),
         ];
         let expected = "\
-needless_elections /h, by logarithm
+needless_elections /h (log scale)
      |
      |             x
 1000 |
@@ -155,7 +156,7 @@ needless_elections /h, by logarithm
     }
 
     #[test]
-    fn what_matters_most_hides_the_rest() {
+    fn most_important_mark_wins_on_overlap() {
         let at = |mark| Point { x: 1.0, y: 1.0, mark };
         let text = front_text(["a", "b"], &[at(Some('>')), at(None), at(Some('x'))]);
         assert!(text.contains('>') && !text.contains('x'), "{text}");
@@ -163,7 +164,7 @@ needless_elections /h, by logarithm
 
     proptest! {
         #[test]
-        fn pictures_have_their_size(
+        fn plot_has_a_fixed_size(
             points in prop::collection::vec((0.0f64..1e9, prop_oneof![Just(0.0), 0.0f64..1e3]), 0..50),
         ) {
             let points: Vec<Point> =

@@ -1,6 +1,6 @@
-//! The account of a violated history: the operations around the failure, in rows and as a picture, and what
-//! the failing operation could have returned.
-//! Whatever comes from the file is shortened, and its control characters are spelled out.
+//! The details of a violation in a history: the operations around the failure, as a table and as a
+//! diagram, and the results that the failing operation could have returned. Text from the input
+//! file is truncated, and its control characters are escaped.
 
 use judge::recorded::{self, Bar, Violation, picture, tame};
 use judge::{Account, Content, History, Judgement, Op, account};
@@ -9,15 +9,15 @@ use serde_json::Value;
 use crate::table::{short, table};
 use crate::terminal::Paint;
 
-/// Anomalies that an account lists.
+/// The maximum number of anomalies listed per history.
 const LISTED: usize = 8;
 
-/// An id as people write it.
+/// Formats a JSON id, without quotes if it is a string.
 pub(super) fn plain(id: &Value) -> String {
     id.as_str().map_or_else(|| id.to_string(), str::to_string)
 }
 
-/// The account of a violated history.
+/// Renders the details of the violation that `judgement` found in `history`.
 pub(super) fn of_judgement(history: &History, judgement: &Judgement) -> String {
     let mut text = format!("\n{}\n", Paint::stdout().bold(&tame(&plain(&history.id), usize::MAX)));
     match (&history.content, &judgement.failure) {
@@ -30,9 +30,10 @@ pub(super) fn of_judgement(history: &History, judgement: &Judgement) -> String {
             text.push_str(&listed(part.key.as_deref(), &bars, more));
             let possible: Vec<String> = possible.iter().map(|p| shown(p, 60)).collect();
             text.push_str(&match possible.as_slice() {
-                [] => "  before it everything can be explained, with it nothing can\n".to_string(),
-                [one] => format!("  possible was: {one}\n"),
-                many => format!("  possible were: {}\n", many.join(" | ")),
+                [] => "  the history is linearizable up to this operation, but not with it\n"
+                    .to_string(),
+                [one] => format!("  expected: {one}\n"),
+                many => format!("  expected one of: {}\n", many.join(" | ")),
             });
             text.push_str(&drawn(&bars));
         }
@@ -53,18 +54,18 @@ pub(super) fn of_judgement(history: &History, judgement: &Judgement) -> String {
     text
 }
 
-/// The account of a violation in a recorded history.
+/// Renders the details of a violation in a recorded history.
 pub(super) fn of_violation(id: &Value, violation: &Violation) -> String {
     let Violation { prefix_events, line, key, around, more, lines, .. } = violation;
     let mut text = format!("\n{}\n", Paint::stdout().bold(&tame(&plain(id), usize::MAX)));
     let line = line.map_or(String::new(), |line| format!(", up to line {line}"));
-    text.push_str(&format!("  the first {prefix_events} events show it{line}\n"));
+    text.push_str(&format!("  the violation is in the first {prefix_events} events{line}\n"));
     text.push_str(&listed(key.as_deref(), around, *more));
     lines.iter().for_each(|line| text.push_str(&format!("  {line}\n")));
     text + &drawn(around)
 }
 
-/// Somebody's text, short and harmless.
+/// Truncates untrusted text to `limit` characters and escapes its control characters.
 pub(super) fn shown(text: &str, most: usize) -> String {
     tame(&short(text, most), most)
 }
@@ -81,7 +82,7 @@ fn bar(op: &Op, failing: bool) -> Bar {
     }
 }
 
-/// The operations round a failure, one in each row.
+/// Renders the operations around a failure, one per row.
 fn listed(key: Option<&str>, bars: &[Bar], more: usize) -> String {
     let row = |bar: &Bar| {
         vec![
@@ -95,7 +96,7 @@ fn listed(key: Option<&str>, bars: &[Bar], more: usize) -> String {
     let mut text = key.map_or(String::new(), |key| format!("  key {}\n", shown(key, 80)));
     text.push_str(&table(bars.iter().map(row).collect(), 2, None));
     if more > 0 {
-        text.push_str(&format!("  and {more} more that overlap the failing one\n"));
+        text.push_str(&format!("  and {more} more overlapping the failing operation\n"));
     }
     text
 }
@@ -123,13 +124,13 @@ mod tests {
         {"id": "c", "client": 2, "f": "read", "in": [], "out": 2, "call": 4, "ret": 5, "status": "ok"}]}"#;
 
     #[test]
-    fn a_stale_read_is_shown_with_what_it_could_have_found() {
+    fn stale_read_is_shown_with_the_expected_value() {
         let (answer, told) = judged(STALE);
         let expected =
             r#"{"anomalies":[],"id":"stale","op":"b","prefix_events":4,"verdict":"violated"}"#;
         assert_eq!(answer.trim_end(), expected);
         assert!(told.contains("!  2..3  2  b  read -> 1"), "{told}");
-        assert!(told.contains("possible was: read -> 2"), "{told}");
+        assert!(told.contains("expected: read -> 2"), "{told}");
         assert!(told.contains("= read -> 1 ="), "{told}");
     }
 }

@@ -24,7 +24,7 @@ struct Details<'a> {
     notes: &'a [String],
 }
 
-/// One line of JSON for a verdict; nothing for a bad line.
+/// Returns one line of JSON for a verdict, or an empty string for an invalid input line.
 pub fn json(event: Event<'_>) -> String {
     let line = match event {
         Event::Judged(history, judgement) => Line {

@@ -1,5 +1,5 @@
-//! The table of all verdicts. It keeps a row per history and the first accounts of violations, but not the
-//! histories, so a long JSONL file needs little memory.
+//! The table of all verdicts. It stores one row per history and the details of the first
+//! violations, but not the histories, so a long JSONL file needs little memory.
 
 use judge::recorded::Report;
 use judge::{History, Judgement, Ruling};
@@ -10,10 +10,10 @@ use super::account::{of_judgement, of_violation, plain, shown};
 use crate::table::{row, table};
 use crate::terminal::Paint;
 
-/// The maximum number of accounts, and of notes.
+/// The maximum number of violations shown in detail, and of notes.
 const ACCOUNTS: usize = 20;
 
-/// The verdicts so far.
+/// Collects the verdicts of `judge` and renders them as a table.
 #[derive(Default)]
 pub struct HistoryTable {
     rows: Vec<Vec<String>>,
@@ -22,7 +22,7 @@ pub struct HistoryTable {
 }
 
 impl HistoryTable {
-    /// Adds the row of a verdict; a bad line has none.
+    /// Adds a row for a verdict. Invalid input lines are ignored.
     pub fn add(&mut self, event: Event<'_>) {
         match event {
             Event::Judged(history, judgement) => self.add_judgement(history, judgement),
@@ -55,7 +55,7 @@ impl HistoryTable {
 
     fn add_report(&mut self, id: &Value, report: &Report) {
         let wanted = self.wants_account(report.ruling);
-        // Paths differ at their ends.
+        // Keep the end of a long name, because that is where paths differ.
         let name = plain(id);
         let name = match name.char_indices().nth_back(37) {
             Some((at @ 3.., _)) => format!("..{}", &name[at..]),
@@ -74,7 +74,7 @@ impl HistoryTable {
         }
     }
 
-    /// The table, the accounts, the notes and the totals.
+    /// Renders the table, the details of violations, the notes and the totals.
     pub fn render(mut self, tally: &Tally) -> String {
         let Tally { judged, valid, violated, unknown, bad, .. } = *tally;
         let mut rows = vec![row(["history", "verdict", "op", "prefix", "events"])];
@@ -83,7 +83,8 @@ impl HistoryTable {
         self.accounts.iter().for_each(|account| text.push_str(account));
         let hidden = violated.saturating_sub(self.accounts.len());
         if hidden > 0 {
-            text.push_str(&format!("\n{hidden} more violated without an account\n"));
+            let hidden = host::human::counted(hidden, "more violations");
+            text.push_str(&format!("\n{hidden} not shown in detail\n"));
         }
         if !self.notes.is_empty() {
             text.push_str(&format!("\n{}\n", self.notes.join("\n")));
@@ -95,8 +96,8 @@ impl HistoryTable {
         let sum = if violated > 0 { paint.bad(&sum) } else { paint.good(&sum) };
         let bad = match bad {
             0 => String::new(),
-            1 => ", 1 bad line".to_string(),
-            n => format!(", {n} bad lines"),
+            1 => ", 1 invalid line".to_string(),
+            n => format!(", {n} invalid lines"),
         };
         text.push_str(&format!("\n{sum}{bad}\n"));
         text

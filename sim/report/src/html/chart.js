@@ -1,5 +1,5 @@
-// A front says below it which cell is meant: the one under the pointer, or the one that the arrow keys have
-// come to.
+// Shows the name and values of the selected cell below each scatter plot. A cell is selected by hovering
+// over it or with the arrow keys.
 for (const figure of document.querySelectorAll("figure.plane")) {
   const across = (spot) => spot.querySelector("circle").cx.baseVal.value;
   const spots = [...figure.querySelectorAll(".spot")].sort((a, b) => across(a) - across(b));
@@ -13,7 +13,7 @@ for (const figure of document.querySelectorAll("figure.plane")) {
   spots.forEach((spot, place) => spot.addEventListener("pointerenter", () => choose(place)));
   choose(spots.findIndex((spot) => spot.classList.contains("best")));
   window.sheet.addKeys([
-    ["←", "the cell to the left in the front", ["ArrowLeft"], () => choose(chosen - 1)],
-    ["→", "the cell to the right", ["ArrowRight"], () => choose(chosen + 1)],
+    ["←", "select the next cell to the left in the plot", ["ArrowLeft"], () => choose(chosen - 1)],
+    ["→", "select the next cell to the right", ["ArrowRight"], () => choose(chosen + 1)],
   ]);
 }

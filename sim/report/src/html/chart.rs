@@ -1,8 +1,9 @@
-//! Pictures of studies on a page: the front as SVG, each cell with its intervals, and a heat map as a table.
-//! Both are drawn here, so they are there without scripts and on paper; the script only says which cell is
-//! under the pointer or has the focus.
+//! A study's charts in HTML: the Pareto front as SVG, with each cell's confidence intervals, and
+//! heat maps as tables. Both are rendered here, so they work without scripts and in print. The
+//! script only names the hovered or selected cell.
 //!
-//! Left out: zoom. A study has some hundred cells, and its table has their figures.
+//! Not supported: zooming. A study has at most a few hundred cells, and its table lists their
+//! values.
 
 use kernel::study::column::figure;
 
@@ -11,26 +12,28 @@ use crate::chart::axis::Axis;
 use crate::chart::heat::{Heat, Mark, Panel, Tile};
 use crate::chart::plane::{Plane, Spot, named, written};
 
-/// The picture, and the edges of its plane: left and right, below and above.
+/// The SVG view box. `X_RANGE` (left, right) and `Y_RANGE` (bottom, top) are the edges of the plot
+/// area in it.
 const VIEW: &str = "0 0 860 400";
 const ACROSS: [f64; 2] = [70.0, 830.0];
 const UP: [f64; 2] = [350.0, 34.0];
-/// Intervals of more cells would hide each other: they are drawn for the one that is looked at.
+/// With more cells than this, error bars would overlap, so only those of the selected cell are
+/// drawn.
 const WHISKERS_MAX: usize = 40;
-/// Mark, class and meaning, from the most important on.
+/// Each mark with its CSS class and legend text, the most important first.
 const KINDS: [(char, &str, &str); 4] = [
     ('>', "best", "recommended"),
-    ('t', "today", "today"),
-    ('*', "front", "on the front"),
-    ('x', "broken", "hollow: does not hold"),
+    ('t', "today", "current setting"),
+    ('*', "front", "on the Pareto front"),
+    ('x', "broken", "hollow: violates a constraint"),
 ];
 
-/// A sheet on which these pictures may stand.
+/// Adds the styles and the script that the charts need to a page.
 pub fn charted(sheet: Sheet) -> Sheet {
     sheet.style(include_str!("chart.css")).script(include_str!("chart.js"))
 }
 
-/// Where values lie in the picture.
+/// An axis, and the range of SVG coordinates that it maps to.
 struct Scale(Axis, [f64; 2]);
 
 impl Scale {
@@ -53,7 +56,7 @@ fn label((x, y): (f64, f64), anchor: &str, said: &str) -> Html {
     Html::with("text", &[("x", &x), ("y", &y), ("text-anchor", &anchor)], [text(said)])
 }
 
-/// A front.
+/// Renders a scatter plot as an SVG figure with a legend.
 pub fn plane(plane: &Plane) -> Html {
     let x = Scale::of(&plane.spots, |s| s.x, ACROSS);
     let y = Scale::of(&plane.spots, |s| s.y, UP);
@@ -72,12 +75,14 @@ pub fn plane(plane: &Plane) -> Html {
         parts.push(label((left - 10.0, y.at(tick) + 4.0), "end", &written(tick)));
     }
     let mut spots: Vec<&Spot> = plane.spots.iter().collect();
-    // What matters lies on top.
+    // Sort by mark: later points are drawn on top of earlier ones.
     spots.sort_by_key(|spot| KINDS.map(|(mark, ..)| mark != 'x' && spot.marks.contains(mark)));
     parts.extend(spots.iter().map(|spot| dot(spot, &plane.names, (&x, &y))));
     let class = if spots.len() > WHISKERS_MAX { "crowded" } else { "" };
-    let about =
-        format!("{} against {}; arrow keys go from cell to cell", plane.names[1], plane.names[0]);
+    let about = format!(
+        "{} against {}; use the arrow keys to select a cell",
+        plane.names[1], plane.names[0]
+    );
     let picture = Html::with(
         "svg",
         &[
@@ -122,11 +127,12 @@ fn dot(spot: &Spot, names: &[String; 2], (x, y): (&Scale, &Scale)) -> Html {
     Html::with("g", &[("class", &format!("spot {kind} {hollow}"))], inside)
 }
 
-/// A heat map, panel beside panel.
+/// Renders a heat map as tables, one per panel, side by side.
 pub fn heat(heat: &Heat) -> Html {
     let Heat { what, x, y, .. } = heat;
     let about = format!(
-        "{what}: {x} to the right, {y} downwards. Framed: recommended. Struck out: breaks a constraint."
+        "{what}, by {x} (columns) and {y} (rows). Outlined: recommended. Struck through: \
+         violates a constraint."
     );
     let panels = Html::element("div", "heat", heat.panels.iter().map(|one| panel(heat, one)));
     [Html::element("p", "", [text(&about)]), panels].into_iter().collect()

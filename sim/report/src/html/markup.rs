@@ -1,15 +1,15 @@
-//! Pieces of a page. Whoever has a [`Html`] has escaped what is in it: there is no other way to one from
-//! text that is only known when the program runs. Tables sort by a click on a heading, by the value that
-//! [`number`] gives where it differs from what is read; commands have a button that copies them.
+//! HTML fragments. Run-time text can become [`Html`] only by being escaped. Tables sort when a
+//! heading is clicked, using the sort key of [`number`] where there is one. Commands get a copy
+//! button.
 
 use std::fmt::Write;
 
-/// A piece of a page, ready to be put into it.
+/// An HTML fragment whose text is already escaped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Html(String);
 
 impl Html {
-    /// An element of this class, which may be empty, around other pieces.
+    /// Creates an element with a CSS class, which may be empty, and children.
     pub fn element(
         tag: &'static str,
         class: &'static str,
@@ -20,7 +20,7 @@ impl Html {
         Html(format!("<{tag}{class}>{inside}</{tag}>"))
     }
 
-    /// An element with these attributes around other pieces.
+    /// Creates an element with attributes and children.
     pub fn with(
         tag: &'static str,
         attributes: &[(&'static str, &dyn std::fmt::Display)],
@@ -34,7 +34,7 @@ impl Html {
         Html(format!("{out}>{inside}</{tag}>"))
     }
 
-    /// An empty place that a script fills.
+    /// Creates an empty `div` for a script to fill.
     pub fn place(id: &'static str) -> Html {
         Html(format!("<div id=\"{id}\"></div>"))
     }
@@ -52,7 +52,7 @@ impl FromIterator<Html> for Html {
     }
 }
 
-/// Any text, as text.
+/// Escapes text for use in HTML.
 pub fn text(text: &str) -> Html {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -68,22 +68,22 @@ pub fn text(text: &str) -> Html {
     Html(out)
 }
 
-/// A figure: what is read, and by what a table sorts it.
+/// Creates a number that is displayed as `label` and sorted by `value`.
 pub fn number(value: f64, shown: &str) -> Html {
     Html(format!("<data value=\"{value}\">{}</data>", text(shown)))
 }
 
-/// Text whose columns line up.
+/// Creates a `pre` element, for text with aligned columns.
 pub fn preformatted(shown: &str) -> Html {
     Html::element("pre", "", [text(shown)])
 }
 
-/// What to type into a terminal.
+/// Creates a shell command with a copy button.
 pub fn command(typed: &str) -> Html {
     Html::element("code", "command", [text(typed)])
 }
 
-/// A table that can be sorted.
+/// Creates a sortable table.
 pub fn table<H: AsRef<str>>(heads: &[H], rows: impl IntoIterator<Item = Vec<Html>>) -> Html {
     let mut out = String::from("<div class=\"table\"><table><thead><tr>");
     for head in heads {
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tables_hold_what_they_are_given() {
+    fn table_escapes_text_and_keeps_sort_keys() {
         let rows = [vec![text("a<b"), number(1.5, "1.5 ms")]];
         let html = table(&["key", "time"], rows).to_string();
         assert!(
@@ -115,7 +115,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_can_end_what_it_stands_in(any in ".*") {
+        fn escaped_text_has_no_markup_characters(any in ".*") {
             let escaped = text(&any).to_string();
             prop_assert!(!escaped.contains(['<', '>', '"', '\'']));
         }

@@ -1,7 +1,7 @@
-// What all pages share: reading data, making elements, keys with their help, sorting, copying, the colour
-// scheme. Pages find it as `sheet`. Text gets into the page by `textContent` alone.
+// Helpers that all reports share, as `window.sheet`: embedded data, element creation, keyboard shortcuts and
+// their help, table sorting, copy buttons and the colour scheme. Text is never inserted as markup.
 
-/** An element: attributes by name, functions for events, and children that are elements or text. */
+/** Creates an element. Function-valued attributes become event listeners; children are elements or text. */
 function make(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
@@ -14,12 +14,12 @@ function make(tag, attributes = {}, ...children) {
 
 const keys = [];
 
-/** Keys of this page: `[name for the help, what it does, keys as events name them, what to call]`. */
+/** Registers keyboard shortcuts, each as `[label in the help, description, KeyboardEvent keys, handler]`. */
 function addKeys(more) {
   keys.push(...more);
 }
 
-const help = make("dialog", { "aria-label": "Keys" });
+const help = make("dialog", { "aria-label": "Keyboard shortcuts" });
 document.body.append(help);
 
 function showHelp() {
@@ -28,7 +28,7 @@ function showHelp() {
     return make("tr", {}, make("td", {}, ...caps), make("td", {}, what));
   });
   const close = make("button", { click: () => help.close() }, "Close");
-  help.replaceChildren(make("h2", {}, "Keys"), make("table", {}, ...rows), make("p", {}, close));
+  help.replaceChildren(make("h2", {}, "Keyboard shortcuts"), make("table", {}, ...rows), make("p", {}, close));
   help.showModal();
 }
 
@@ -47,7 +47,7 @@ const remembered = () => {
   try {
     return localStorage.getItem("wavetank scheme");
   } catch {
-    return null; // Some browsers keep nothing for files.
+    return null; // Some browsers have no local storage for file: URLs.
   }
 };
 
@@ -57,14 +57,14 @@ function setScheme(name) {
   try {
     localStorage.setItem("wavetank scheme", name);
   } catch {
-    // Then it holds as long as the page is open.
+    // Without local storage, the setting lasts until the page is closed.
   }
   dispatchEvent(new Event("scheme"));
 }
 
 const nextScheme = () => setScheme(schemes[(schemes.indexOf(root.dataset.scheme) + 1) % schemes.length]);
 const schemeButton = make("button", { click: nextScheme });
-const helpButton = make("button", { click: showHelp, "aria-label": "Keys and help" }, "?");
+const helpButton = make("button", { click: showHelp, "aria-label": "Show keyboard shortcuts" }, "?");
 document.querySelector(".top").append(make("div", { class: "tools" }, schemeButton, helpButton));
 setScheme(schemes.includes(remembered()) ? remembered() : "auto");
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => dispatchEvent(new Event("scheme")));
@@ -114,13 +114,13 @@ for (const table of document.querySelectorAll("main .table table")) {
 }
 
 addKeys([
-  ["?", "this help", ["?"], showHelp],
-  ["d", "colours: auto, light, dark", ["d"], nextScheme],
+  ["?", "show this help", ["?"], showHelp],
+  ["d", "switch the colour scheme: auto, light, dark", ["d"], nextScheme],
 ]);
 
 window.sheet = {
   make,
   addKeys,
-  /** What the program put into the page under this name. */
+  /** Returns the JSON data that is embedded in the page under this name. */
   data: (name) => JSON.parse(document.getElementById(name).textContent),
 };

@@ -1,6 +1,6 @@
-//! The frame of every page: title and verdict, sentences below them, sections, data, scripts. The page may
-//! load nothing and send nothing: its own policy forbids it, so an opened file stays between its reader and
-//! their disk. Without scripts the text, the tables and the commands are still there.
+//! The skeleton of every HTML report: title and verdict, introductory lines, sections, data and
+//! scripts. Its Content Security Policy forbids all network requests, so opening a report leaks
+//! nothing. Text, tables and commands are readable without scripts.
 
 use serde::Serialize;
 
@@ -11,38 +11,38 @@ const SCRIPT: &str = include_str!("sheet.js");
 const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
                       img-src data:; base-uri 'none'; form-action 'none'";
 
-/// How good the news is.
+/// The severity of a verdict, which determines its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tone {
-    /// As it should be.
+    /// A success.
     Good,
-    /// To be noticed.
+    /// A warning.
     Warn,
     /// A failure.
     Bad,
 }
 
-/// Data as it stands in a page.
+/// Serialises `value` as JSON that is safe inside a `script` element.
 pub fn embedded(value: &impl Serialize) -> String {
-    // Within strings, the only place where it can be, this is the same character.
+    // In JSON, `<` can occur only inside strings, where the escape means the same character.
     kernel::json::to_string(value).replace('<', "\\u003c")
 }
 
-/// A page in the making.
+/// A builder for an HTML report.
 #[derive(Debug)]
 pub struct Sheet {
     title: String,
     badge: Html,
     lead: Vec<Html>,
     body: Vec<Html>,
-    /// Names with their embedded JSON.
+    /// Embedded JSON, by element id.
     data: Vec<(&'static str, String)>,
     styles: Vec<&'static str>,
     scripts: Vec<&'static str>,
 }
 
 impl Sheet {
-    /// A page with this title and nothing on it.
+    /// Creates an empty page with a title.
     pub fn new(title: &str) -> Sheet {
         Sheet {
             title: title.to_string(),
@@ -55,7 +55,7 @@ impl Sheet {
         }
     }
 
-    /// The verdict, beside the title.
+    /// Sets the verdict that is shown beside the title.
     pub fn badge(mut self, tone: Tone, word: &str) -> Sheet {
         let class = match tone {
             Tone::Good => "badge good",
@@ -66,13 +66,13 @@ impl Sheet {
         self
     }
 
-    /// One more line below the title.
+    /// Appends an introductory line below the title.
     pub fn lead(mut self, line: Html) -> Sheet {
         self.lead.push(Html::element("p", "", [line]));
         self
     }
 
-    /// One more section. One without a heading takes the page's whole width.
+    /// Appends a section. A section without a heading spans the full page width.
     pub fn section(mut self, heading: &str, content: Html) -> Sheet {
         let class = if heading.is_empty() { "wide" } else { "" };
         let heading = (!heading.is_empty()).then(|| Html::element("h2", "", [text(heading)]));
@@ -80,25 +80,25 @@ impl Sheet {
         self
     }
 
-    /// What a script reads by `sheet.data(name)`.
+    /// Embeds `value` as JSON, which scripts read with `sheet.data(name)`.
     pub fn data(mut self, name: &'static str, value: &impl Serialize) -> Sheet {
         self.data.push((name, embedded(value)));
         self
     }
 
-    /// A style sheet of this kind of page.
+    /// Adds a style sheet.
     pub fn style(mut self, css: &'static str) -> Sheet {
         self.styles.push(css);
         self
     }
 
-    /// A script of this kind of page: a module of its own, which finds what all pages share in `sheet`.
+    /// Adds a script. It runs as a separate module, and finds the shared helpers in `window.sheet`.
     pub fn script(mut self, js: &'static str) -> Sheet {
         self.scripts.push(js);
         self
     }
 
-    /// The whole file.
+    /// Renders the complete HTML document.
     pub fn render(&self) -> String {
         let title = text(&self.title);
         let styles: String = std::iter::once(&STYLE).chain(&self.styles).copied().collect();
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_text_ends_neither_title_nor_data() {
+    fn user_text_cannot_close_the_title_or_data_element() {
         let evil = "</title></script><script>alert(1)</script>";
         let page = Sheet::new(evil).data("run", &json!({ evil: evil })).render();
         assert!(!page.contains("alert(1)</script>"), "{page}");

@@ -1,4 +1,5 @@
-//! The files that are recorded while a run goes on: the HTML report, the Perfetto trace and the history.
+//! The files that are recorded during a run: the HTML report, the Perfetto trace and the operation
+//! history.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -21,7 +22,7 @@ pub struct RunFiles<'a> {
     history: Option<&'a Path>,
     /// `None` if no file was requested.
     recorder: Option<Arc<Mutex<Recorder>>>,
-    /// What the HTML report draws, once the run has ended.
+    /// The data for the HTML report, available once the run has ended.
     film: Option<Film>,
 }
 
@@ -33,7 +34,9 @@ impl<'a> RunFiles<'a> {
         history: Option<&'a Path>,
     ) -> Result<RunFiles<'a>, Error> {
         if report.is_some() && report == perfetto {
-            return Err(Error::usage("--report and --perfetto need a file each"));
+            return Err(Error::usage(
+                "--report and --perfetto name the same file; give each a different one",
+            ));
         }
         report.map_or(Ok(()), |path| writable(path, "html"))?;
         perfetto.map_or(Ok(()), |path| writable(path, "json"))?;
@@ -54,23 +57,25 @@ impl<'a> RunFiles<'a> {
         Some(recorder)
     }
 
-    /// Completes the Perfetto trace and writes the history, which it takes from the evidence if that has one.
+    /// Completes the Perfetto trace and writes the history. A history in the run's evidence takes
+    /// precedence over the recorded one.
     pub fn finish(&mut self, run: &mut Examined) -> Result<(), Error> {
         let Some(recorder) = &self.recorder else { return Ok(()) };
         let mut recorder = locked(recorder);
         self.film = recorder.finish(&run.outcome)?;
         if let Some(path) = self.perfetto {
-            err(&format!("trace for Perfetto written to {}\n", path.display()));
+            err(&format!("Perfetto trace written to {}\n", path.display()));
         }
         if let Some(path) = self.history {
             let recorded = || recorder.history.take().and_then(History::edn);
             let history = run.evidence.history.take().or_else(recorded).ok_or_else(|| {
                 Error::usage(
-                    "--keep-history: no client of this run asked anything of a key, or printed an operation",
+                    "--keep-history: the run has no history: no client accessed a key or printed \
+                     an operation",
                 )
             })?;
             write_atomically(path, &history)?;
-            err(&format!("history kept in {}\n", path.display()));
+            err(&format!("history written to {}\n", path.display()));
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
-//! The page of one run: the verdict, the picture with the story beside it, and below them what a terminal is
-//! told, as tables and commands to copy. All but the picture's rows is bounded by itself; the film gets the
-//! room that is left.
+//! The HTML report of one run: the verdict, the interactive diagram with the timeline beside it,
+//! and below them the commands, the metrics and the terminal output. Everything except the
+//! recording has a fixed size limit; the recording is trimmed to the space that is left.
 
 use kernel::evidence::Operation;
 use kernel::outcome::Verdict;
@@ -15,22 +15,23 @@ use crate::run::story;
 use crate::text::{clipped, seconds};
 use host::text::quoted;
 
-/// No page of a run is larger.
+/// The maximum size of the HTML file.
 const BYTES_MAX: usize = 1_990_000;
-/// Faults that are drawn above the lanes: the first and the last.
+/// The maximum number of faults drawn above the lanes. If there are more, the first and the last
+/// ones are kept.
 const FAULTS_MAX: usize = 400;
-/// Of a sentence, and of what a terminal is told.
+/// The length limits of one message, and of the embedded terminal output.
 const SENTENCE_CHARS_MAX: usize = 1_000;
 const TOLD_CHARS_MAX: usize = 20_000;
 
-/// The whole file.
+/// Renders the complete HTML document.
 pub fn page(page: &Page<'_>, mut film: Film) -> String {
     let told = preformatted(&clipped(&page.render(), TOLD_CHARS_MAX));
     let sheet = top(page)
         .section("", Html::place("picture"))
-        .section(const { head("again") }, commands(page))
-        .section(const { head("measures") }, measures(page))
-        .section(const { head("as text") }, told)
+        .section(const { head("rerun") }, commands(page))
+        .section(const { head("metrics") }, measures(page))
+        .section(const { head("terminal output") }, told)
         .data("run", &outline(page))
         .style(include_str!("html/run.css"))
         .script(include_str!("html/run_model.js"))
@@ -73,9 +74,9 @@ fn commands(page: &Page<'_>) -> Html {
     verbs.iter().map(typed).collect()
 }
 
-/// Those that the scenario asks for, beside its cure's.
+/// Renders the metrics that the scenario lists, beside those of its fix.
 fn measures(page: &Page<'_>) -> Html {
-    let mut columns = const { heads(["measures", "here"]) }.to_vec();
+    let mut columns = const { heads(["metrics", "this run"]) }.to_vec();
     columns.extend(page.cure.map(|cure| cure.scenario.as_str()));
     let row = |name: &str| {
         let values = [page.outcome].into_iter().chain(page.cure).map(|o| o.measure(name));
@@ -89,7 +90,7 @@ fn measures(page: &Page<'_>) -> Html {
     table(&columns, names.into_iter().map(row))
 }
 
-/// What the picture shows besides the film; `html/run_model.js` reads it.
+/// The diagram's data other than the recording. `html/run_model.js` reads it.
 #[derive(Serialize)]
 struct Outline<'a> {
     end: u64,

@@ -1,9 +1,9 @@
-//! Faults that were drawn and did nothing: how many, and why. Most never acted: a plan ends with the load,
-//! so a load that is over early leaves faults behind that were due later. Others acted in vain, on a host
-//! that `[tolerates]` spares or that was down already, or when nothing happened that they could have changed.
+//! Describes planned faults that had no effect: how many, and why. Most of them never fired,
+//! because a plan ends with the load phase and later faults are dropped. Others fired on a host
+//! that `[tolerates]` protects or that was already down, or found no activity to affect.
 //!
-//! A run that passed under such faults alone says nothing about them, so its verdict does; a sweep sums the
-//! reasons up by kind of fault.
+//! A run that passes with only such faults has not tested them, so its verdict mentions that. A
+//! sweep totals the reasons by kind of fault.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use kernel::plan::Fired;
 
 use crate::text::{grouped, seconds};
 
-/// One line about the faults that never acted; `None` if all did.
+/// Returns one line about the faults that never fired, or `None` if all did.
 pub fn unfired(outcome: &Outcome) -> Option<String> {
     let idle: Vec<_> = outcome.idle.iter().filter(|idle| idle.hosts.is_empty()).collect();
     let of = |why| idle.iter().filter(|idle| idle.why == why).count() as u64;
@@ -24,16 +24,16 @@ pub fn unfired(outcome: &Outcome) -> Option<String> {
         [one] if one.why != Why::Late => one.text.clone(),
         [_] => format!("{end}, before it was due"),
         _ if of(Why::Late) == all => format!("{end}, before they were due"),
-        _ if of(Why::Nobody) == all => "they found nobody to act on".to_string(),
+        _ if of(Why::Nobody) == all => "no host matched their `on` selector".to_string(),
         _ => {
             let reasons = [Why::Late, Why::NoEvent, Why::Branched, Why::Nobody];
             format!("{end}; {}", reasons_of(reasons.map(|why| (why.word(), of(why)))))
         }
     };
-    Some(format!("{all} never fired: {why}"))
+    Some(format!("{all} skipped: {why}"))
 }
 
-/// Why no fault of a run had an effect, in few words.
+/// Summarises why none of a run's faults had an effect.
 pub fn in_vain(outcome: &Outcome) -> String {
     let mut reasons: Vec<&str> = outcome.idle.iter().map(|idle| idle.text.as_str()).collect();
     reasons.dedup();
@@ -47,7 +47,7 @@ pub fn in_vain(outcome: &Outcome) -> String {
     }
 }
 
-/// Reasons by their words, with how many faults each accounts for.
+/// Formats (reason keyword, number of faults) pairs as a list, omitting zero counts.
 pub fn reasons_of<'a>(counts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
     let told = |(why, count): (&str, u64)| format!("{} {}", grouped(count), phrase(why));
     let counts = counts.into_iter().filter(|(_, count)| *count > 0);
@@ -57,30 +57,30 @@ pub fn reasons_of<'a>(counts: impl IntoIterator<Item = (&'a str, u64)>) -> Strin
 fn phrase(why: &str) -> &'static str {
     let phrases = [
         (Why::Late, "due later"),
-        (Why::NoEvent, "waiting for an event that did not come"),
-        (Why::Branched, "due outside of the branch"),
-        (Why::Nobody, "found nobody to act on"),
-        (Why::Spared, "spared by [tolerates]"),
+        (Why::NoEvent, "waiting for an event that did not occur"),
+        (Why::Branched, "due outside this branch"),
+        (Why::Nobody, "with no matching host"),
+        (Why::Spared, "prevented by [tolerates]"),
         (Why::Down, "on hosts that were down"),
-        (Why::Unmet, "met by nothing"),
+        (Why::Unmet, "with no activity to affect"),
     ];
-    phrases.iter().find(|(known, _)| known.word() == why).map_or("without a reason", |p| p.1)
+    phrases.iter().find(|(known, _)| known.word() == why).map_or("for an unknown reason", |p| p.1)
 }
 
-/// When everything was healed, as far as the trace tells.
+/// Returns the time at which all faults were healed, if the trace has it.
 pub fn healed(outcome: &Outcome) -> Option<Time> {
     let heal = outcome.trace.iter().find(|l| l.source == "phase" && l.word == "heal");
     heal.map(|line| line.at)
 }
 
-/// For how long a fault was in force that was healed before its time, because the load had ended.
+/// Returns how long a fault was active, if it was healed early because the load phase ended.
 pub fn cut_short(outcome: &Outcome, fault: &Fired) -> Option<Time> {
     let healed = healed(outcome)?;
     let early = fault.at < healed && fault.at.saturating_add(fault.lasts) > healed;
     (early && fault.lasts > 0).then(|| healed - fault.at)
 }
 
-/// When the plan was dropped, as far as the trace tells.
+/// Describes when the remaining faults of the plan were dropped, with the time if it is known.
 fn ended(outcome: &Outcome) -> String {
     match healed(outcome) {
         Some(at) => format!("the load ended at {}", seconds(at)),
@@ -96,8 +96,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_reason_has_its_words_and_those_of_no_fault_are_left_out() {
+    fn reasons_are_described_and_zero_counts_omitted() {
         let counts = [("late", 2), ("spared", 0), ("no_event", 1_000)];
-        assert_eq!(reasons_of(counts), "2 due later, 1 000 waiting for an event that did not come");
+        assert_eq!(
+            reasons_of(counts),
+            "2 due later, 1,000 waiting for an event that did not occur"
+        );
     }
 }

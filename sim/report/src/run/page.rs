@@ -1,6 +1,7 @@
-//! One run for people: the verdict, the claim in English, when and who, what was done to the cluster, the
-//! few lines that matter, what was measured, and how to get it again. The cure's numbers stand beside the
-//! illness's. Rendering is pure, so goldens are what people see; only the digest is masked in them.
+//! The terminal report of one run: the verdict, the violated check, the injected faults, the
+//! timeline, the metrics, and the command that reruns it. If the scenario has a fix, its metrics
+//! appear alongside. Rendering is pure, so golden files hold exactly what users see, apart from the
+//! masked digest.
 
 mod evidence;
 
@@ -29,51 +30,52 @@ use kernel::session::Session;
 
 pub(crate) use evidence::quoting;
 
-/// Of a run whose evidence was not kept.
+/// The default for runs whose evidence was not kept.
 static NO_EVIDENCE: LazyLock<Evidence> = LazyLock::new(Evidence::default);
 
-/// Where the verdict begins in the first line.
+/// The column at which the verdict starts in the first line.
 const VERDICT_AT: usize = 82;
 
-/// A run and what is needed to talk about it.
+/// A run's outcome, with the context needed to render it.
 #[derive(Clone)]
 pub struct Page<'a> {
-    /// The scenario as it was asked for: a name or a path.
+    /// The scenario as the user named it: a name or a path.
     pub asked: &'a str,
-    /// The scenario.
+    /// The parsed scenario.
     pub scenario: &'a Scenario,
-    /// The vocabulary.
+    /// The registry, for the descriptions of checks and the program's name.
     pub registry: &'a Registry,
-    /// What was changed, as it was typed.
+    /// The command-line options that modified the scenario.
     pub typed: String,
-    /// What came out.
+    /// The result of the run.
     pub outcome: &'a Outcome,
-    /// What the verdict rests on.
+    /// The evidence for the verdict.
     pub evidence: &'a Evidence,
-    /// What further runs have shown about the violation.
+    /// The result of rerunning the seed without the final fault.
     pub diagnosis: Option<Diagnosis>,
-    /// What came out of the cure.
+    /// The result of the scenario's fix (`shows.cure`) with the same seed.
     pub cure: Option<&'a Outcome>,
-    /// Colours.
+    /// Whether to use colours.
     pub paint: Paint,
-    /// Goldens leave the digest out.
+    /// Whether to print the digest. Golden files mask it.
     pub digest: Digest,
-    /// Whether the whole trace follows the page.
+    /// Whether the trace is printed after the report.
     pub traced: bool,
-    /// Which figures it has.
+    /// Which metrics to print.
     pub figures: Figures,
 }
 
-/// Which figures of a run are shown.
+/// Which of a run's metrics are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Figures {
-    /// Those that the scenario asks for, and then all others that are not zero.
+    /// The metrics that the scenario lists, followed by all other nonzero ones.
     All,
-    /// Those alone.
+    /// Only the metrics that the scenario lists.
     Asked,
 }
 
-/// The measures that a scenario asks for: its columns, and what its symptoms and claims are about.
+/// Returns the metrics that a scenario lists: its columns, and those used by its symptoms and
+/// claims.
 pub fn asked_for(scenario: &Scenario) -> Vec<&str> {
     let mut names: Vec<&str> = scenario.columns.iter().map(String::as_str).collect();
     for (_, symptom) in scenario.shows.iter().flat_map(|shows| &shows.symptoms) {
@@ -100,14 +102,14 @@ pub fn asked_for(scenario: &Scenario) -> Vec<&str> {
 /// Whether the digest is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Digest {
-    /// Its first digits.
+    /// Print the first 12 digits.
     Shown,
-    /// Nothing that changes with every change of code.
+    /// Omit the digest and the build, which change with every code change.
     Masked,
 }
 
 impl<'a> Page<'a> {
-    /// A run that nothing was changed in, as a terminal shows it.
+    /// Creates the default terminal report for a run of an unmodified scenario.
     pub fn new(
         session: &Session,
         asked: &'a str,
@@ -130,7 +132,7 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// The whole page.
+    /// Renders the report.
     pub fn render(&self) -> String {
         let mut parts = vec![self.head()];
         if let Some(violation) = self.deciding() {
@@ -148,7 +150,7 @@ impl<'a> Page<'a> {
         parts.join("\n")
     }
 
-    /// The whole page, followed by the trace if it is [`Page::traced`].
+    /// Renders the report, followed by the trace if `with_trace` is set.
     pub fn render_with_trace(&self) -> String {
         let page = self.render();
         if !self.traced {
@@ -157,17 +159,17 @@ impl<'a> Page<'a> {
         format!("{page}\n{}", story::render_all(&self.outcome.trace, self.paint))
     }
 
-    /// How much was checked, and what was excused.
+    /// Renders how much was checked, and which violations were excused.
     pub(crate) fn ground(&self) -> String {
         evidence::ground(self.outcome, self.evidence, self.paint)
     }
 
-    /// Why the run is `vacuous` or `unknown`.
+    /// Renders why the run is `vacuous` or `unknown`.
     pub(crate) fn doubts(&self) -> String {
         evidence::doubts(self.outcome, self.evidence)
     }
 
-    /// How the page begins: the verdict, and the claim that decided it.
+    /// Renders only the start of the report: the verdict, and the violation that decided it.
     pub fn opening(&self) -> String {
         let violation = self.deciding().map(|v| self.violation(v));
         std::iter::once(self.head()).chain(violation).collect::<Vec<_>>().join("\n")
@@ -183,9 +185,9 @@ impl<'a> Page<'a> {
         let mut head = format!("{left:<VERDICT_AT$}  {verdict}\n{ground}\n  {title}\n");
         let scale = self.scenario.head.scale;
         if scale > 1 {
-            let text = "a model of machine and load at 1:";
             head.push_str(&format!(
-                "  {text}{scale}, sizes and rates with it; --set scale=1 runs all\n"
+                "  hardware and load are scaled down 1:{scale}, including sizes and rates; \
+                 use --set scale=1 for full size\n"
             ));
         }
         match self.doubts().as_str() {
@@ -194,7 +196,7 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// The violation that decides: the first that is not a symptom.
+    /// Returns the violation that decides the verdict: the first that is not an expected symptom.
     pub(crate) fn deciding(&self) -> Option<&Violation> {
         self.outcome.class?;
         let expected = |check: &str| {
@@ -221,7 +223,7 @@ impl<'a> Page<'a> {
         format!("{claim}{}{also}{diagnosis}", happened(v, 2))
     }
 
-    /// The violation that a symptom asks for, if there was one.
+    /// Returns the violation that a symptom expects, if it occurred.
     fn violated(&self, seen: &SymptomSeen) -> Option<&Violation> {
         let mut symptoms = self.scenario.shows.iter().flat_map(|s| &s.symptoms);
         let (_, symptom) = symptoms.find(|(text, _)| *text == seen.symptom)?;
@@ -233,7 +235,8 @@ impl<'a> Page<'a> {
         let seen = &self.outcome.shown;
         let mut rows = Vec::new();
         for s in seen {
-            let holds = if s.holds { self.paint.warn("there") } else { self.paint.dim("missing") };
+            let holds =
+                if s.holds { self.paint.warn("present") } else { self.paint.dim("missing") };
             rows.push(row([&s.symptom, &s.value, &holds]));
         }
         let sentence = |s| self.violated(s).map_or(String::new(), |v| happened(v, 6));
@@ -250,10 +253,10 @@ impl<'a> Page<'a> {
         let noun = if drawn == 1 { "fault" } else { "faults" };
         let acted = o.fired.iter().enumerate().filter(|(_, f)| !f.hosts.is_empty());
         let rows: Vec<Vec<String>> = acted.map(|(at, line)| self.line(at, line)).collect();
-        let mut text = format!("  plan   {drawn} {noun} drawn, {} fired", rows.len());
+        let mut text = format!("  plan   {drawn} {noun}, {} fired", rows.len());
         match o.idle.iter().filter(|idle| !idle.hosts.is_empty()).count() {
             0 => {}
-            vain => text.push_str(&format!(", {vain} in vain")),
+            vain => text.push_str(&format!(" ({vain} with no effect)")),
         }
         text.push('\n');
         if let Some(idle) = idle::unfired(o) {
@@ -265,27 +268,28 @@ impl<'a> Page<'a> {
         Some(text)
     }
 
-    /// A line of the plan that acted, and why it was in vain or shorter than drawn, if it was.
+    /// Returns the table row of a fired fault, with a note if it had no effect or was healed early.
     fn line(&self, at: usize, line: &Fired) -> Vec<String> {
         let mut cells = fired(line);
         let idle = self.outcome.idle.iter().find(|idle| idle.fired == Some(at));
-        let vain = idle.map(|idle| format!("in vain: {}", idle.text));
+        let vain = idle.map(|idle| format!("no effect: {}", idle.text));
         let held = idle::cut_short(self.outcome, line).map(host::unit::millis);
-        let short = held.map(|ms| format!("over after {ms} ms, with the load"));
+        let short = held.map(|ms| format!("healed after {ms} ms, when the load ended"));
         if let Some(note) = vain.or(short) {
-            let last = cells.last_mut().expect("a line has cells");
+            let last = cells.last_mut().expect("a fault's row is not empty");
             *last = [last.as_str(), &self.paint.warn(&note)].join("   ").trim_start().to_string();
         }
         cells
     }
 
-    /// The lines that matter, so many at most; `None` without a trace.
+    /// Renders the timeline with at most `max_lines` events, or returns `None` if there is no
+    /// trace.
     pub(crate) fn story(&self, most: usize) -> Option<String> {
         let trace = &self.outcome.trace;
         (!trace.is_empty()).then(|| story::render(trace, &self.choice(most), self.paint))
     }
 
-    /// Which lines of the trace those are.
+    /// Selects the events of the trace that form the timeline.
     pub(crate) fn choice(&self, most: usize) -> story::Choice {
         let trace = &self.outcome.trace;
         match self.deciding() {
@@ -298,19 +302,20 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// How many lines a trace has that the story leaves out.
+    /// Renders a hint about the events that the timeline omits.
     fn untold(&self) -> String {
         let told = self.choice(story::LINES_MAX).lines.len();
         match self.outcome.trace.len() - told {
             left if left > 0 && !self.traced => {
-                let line = format!("... {} more lines: --trace short", grouped(left as u64));
+                let more = host::human::counted(left, "more events");
+                let line = format!("... {more}; use --trace short to see them");
                 format!("{:2$}{}\n", "", self.paint.dim(&line), story::LEGEND_AT)
             }
             _ => String::new(),
         }
     }
 
-    /// What the scenario asks for, then whatever else is not zero.
+    /// Renders the metrics that the scenario lists, followed by all other nonzero ones.
     fn measures(&self) -> Option<String> {
         let o = self.outcome;
         let asked = asked_for(self.scenario);
@@ -319,7 +324,7 @@ impl<'a> Page<'a> {
         let zero = |m: &Measure| m.value == 0 && cured(m.name).is_none_or(|c| c.value == 0);
         let all = self.figures == Figures::All;
         let rest = o.measures.iter().filter(|m| all && !asked.contains(&m.name) && !zero(m));
-        let mut rows = vec![row(const { heads(["measures", "here"]) })];
+        let mut rows = vec![row(const { heads(["metrics", "this run"]) })];
         if let Some(cure) = self.cure {
             rows[0].push(cure.scenario.clone());
         }
@@ -349,7 +354,8 @@ impl<'a> Page<'a> {
             Digest::Masked => "(masked)",
         };
         text.push_str(&format!(
-            "  cost       {} virtual, {} events, {} polls: {} of virtual time; digest {digest}\n",
+            "  cost       {} virtual time, {} events, {} polls ({} of virtual time); digest \
+             {digest}\n",
             seconds(o.virtual_ns),
             grouped(o.events),
             grouped(o.polls),
@@ -364,10 +370,10 @@ impl<'a> Page<'a> {
         let seed = o.seed;
         let typed = &self.typed;
         text.push_str(&format!(
-            "  again      {program} run {asked} --seed {seed}{typed} --trace full\n"
+            "  rerun      {program} run {asked} --seed {seed}{typed} --trace full\n"
         ));
         if o.class.is_some() {
-            text.push_str(&format!("  smaller    {program} shrink {asked} --seed {seed}{typed}\n"));
+            text.push_str(&format!("  shrink     {program} shrink {asked} --seed {seed}{typed}\n"));
         }
         text
     }
@@ -375,47 +381,50 @@ impl<'a> Page<'a> {
     fn tax(&self) -> String {
         let tax = percent(self.outcome.poll_tax_ppm);
         let line = match self.outcome.poll_tax_ppm {
-            ppm if ppm > TAX_MAX_PPM => {
-                self.paint.bad(&format!("polls took {tax} of virtual time: this is not a claim"))
-            }
-            ppm if ppm > TAX_WARN_PPM => {
-                self.paint.warn(&format!("polls took {tax} of virtual time: times are inflated"))
-            }
+            ppm if ppm > TAX_MAX_PPM => self.paint.bad(&format!(
+                "polls took {tax} of virtual time: the measured times are not valid"
+            )),
+            ppm if ppm > TAX_WARN_PPM => self.paint.warn(&format!(
+                "polls took {tax} of virtual time: the measured times are inflated"
+            )),
             _ => return String::new(),
         };
         format!("  warning    {line}\n")
     }
 }
 
-/// Parts per million as a percentage.
+/// Formats parts per million as a percentage with two decimals.
 pub fn percent(ppm: u64) -> String {
-    format!("{}.{:02} %", ppm / 10_000, ppm / 100 % 100)
+    format!("{}.{:02}%", ppm / 10_000, ppm / 100 % 100)
 }
 
-/// When a claim was violated, and how.
+/// Renders the time and the message of a violation.
 fn happened(v: &Violation, indent: usize) -> String {
     wrapped(&format!("violated at {}: {}", seconds(v.at_ns), v.text), indent, 100)
 }
 
-/// What the replay without the final fault has shown.
+/// Describes the result of rerunning the seed without the final fault.
 fn diagnosed(diagnosis: &Diagnosis) -> String {
     let is_crash = matches!(diagnosis.final_fault, FinalFault::Crash);
     let fault = if is_crash { "crash" } else { "power loss" };
     match &diagnosis.violation {
         Some(violation) => {
             let kind = violation.text.split(';').next().unwrap_or_default();
-            format!("It fails before the final {fault}, too. With `--final-fault none`: {kind}.")
+            format!(
+                "The seed also fails without the final {fault}. With `--final-fault none`: {kind}."
+            )
         }
         None if diagnosis.verdict == Verdict::Pass => {
             format!(
-                "The final {fault} of all hosts causes it: with `--final-fault none` the seed passes."
+                "The final {fault} of all hosts causes the failure: with `--final-fault none` \
+                 the seed passes."
             )
         }
         None => format!("With `--final-fault none` the verdict is `{}`.", diagnosis.verdict.word()),
     }
 }
 
-/// A verdict in capitals.
+/// Returns a verdict in upper case, such as `NOT SHOWN`.
 pub(crate) fn capitals(verdict: Verdict) -> String {
     verdict.word().replace('_', " ").to_uppercase()
 }
@@ -435,7 +444,7 @@ fn verdict(outcome: &Outcome, paint: Paint) -> String {
     }
 }
 
-/// A line of the plan that acted, as cells.
+/// Returns the table cells of a fired fault: time, kind, hosts, trigger and details.
 pub(crate) fn fired(f: &Fired) -> Vec<String> {
     let params: Vec<String> = f.params.iter().map(|(k, v)| format!("{k} {}", legible(v))).collect();
     let mut last = params.join(", ");
@@ -450,7 +459,7 @@ pub(crate) fn fired(f: &Fired) -> Vec<String> {
     row([&seconds(f.at), &f.kind, &f.hosts.join(","), &f.trigger, &last])
 }
 
-/// What power losses left, as far as they took anything.
+/// Describes the unsynced file data that a power loss discarded. Empty if nothing was unsynced.
 fn survivors(f: &Fired) -> String {
     let files: Vec<_> = f.survivors.iter().flat_map(|(_, files)| files).collect();
     if files.is_empty() {
@@ -459,11 +468,16 @@ fn survivors(f: &Fired) -> String {
     let lost: Vec<String> = files
         .iter()
         .filter(|s| s.kept_bytes < s.dirty_bytes && !s.path.is_empty())
-        .map(|s| format!("{} bytes of {}", s.dirty_bytes - s.kept_bytes, s.path))
+        .map(|s| {
+            let bytes = host::human::counted(s.dirty_bytes - s.kept_bytes, "bytes");
+            format!("{bytes} of {}", s.path)
+        })
         .collect();
     match lost.as_slice() {
-        [] => "survivors: all".to_string(),
-        [one] => format!("survivors: all but {one}"),
-        [one, rest @ ..] => format!("survivors: all but {one} and of {} more", rest.len()),
+        [] => "no file data lost".to_string(),
+        [one] => format!("lost {one}"),
+        [one, rest @ ..] => {
+            format!("lost {one}, and data of {}", host::human::counted(rest.len(), "other files"))
+        }
     }
 }

@@ -6,7 +6,8 @@ use kernel::scenario::Scenario;
 
 use crate::progress::Progress;
 
-/// A line whose total is the virtual time at which the run's load and recovery end, at the latest.
+/// Creates the progress line of a run. Its total is the latest virtual time at which the load and
+/// the recovery can end.
 pub fn line(scenario: &Scenario, options: &Options) -> Progress {
     let head = &scenario.head;
     let planned_ns = options.plan.as_ref().and_then(|plan| plan.load).unwrap_or(u64::MAX);

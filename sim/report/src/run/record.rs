@@ -1,6 +1,6 @@
-//! A run written down while it goes, for those who want to look at it: a [`Film`] of bounded size for the
-//! page, and a file for Perfetto that has everything. Both hear what the kernel tells an observer, and the
-//! stretches of time that `spans` makes of it. A [`History`] has what clients asked, for other checkers.
+//! Records a run as it executes: a size-limited [`Recording`] for the HTML report, a complete
+//! Perfetto trace, and a [`History`] of client operations for external checkers. The first two
+//! receive the simulator's observer events, and the time spans that `spans` derives from them.
 
 mod film;
 mod history;
@@ -20,18 +20,18 @@ pub use spans::faults;
 
 use kernel::error::Error;
 
-/// The observer of `run`.
+/// The observer of the `run` command. It forwards events to the requested outputs.
 #[derive(Default)]
 pub struct Recorder {
     spans: Spans,
     film: Option<Film>,
     perfetto: Option<Perfetto>,
-    /// What clients asked, until it is taken.
+    /// The history of client operations, until the caller takes it.
     pub history: Option<History>,
 }
 
 impl Recorder {
-    /// `None` if nothing is wanted.
+    /// Creates a recorder, or returns `None` if no output was requested.
     pub fn of(
         film: Option<Film>,
         perfetto: Option<Perfetto>,
@@ -41,7 +41,7 @@ impl Recorder {
         wanted.then(|| Recorder { film, perfetto, history, ..Recorder::default() })
     }
 
-    /// The run is over: ends Perfetto's file, and hands out the film.
+    /// Ends all open spans, completes the Perfetto trace, and returns the recording.
     pub fn finish(&mut self, outcome: &Outcome) -> Result<Option<Film>, Error> {
         self.spans.end_all(outcome.virtual_ns);
         self.pass_spans_on();

@@ -1,10 +1,12 @@
-//! The few lines of a run that matter: at most twenty, each with what every node was at that moment.
+//! The timeline of a run: up to 20 relevant events, each with the state of every node at that time.
 //!
-//! A failure's story is what led to it: the lines worth telling up to the violated claim, and that line
-//! itself. An illness is told around the first election after there had been a leader, any other run around
-//! the first fault; without either, it is what happened for the first time. Which host stands for election
-//! the marks say, so no node's words are known here. What is said again and again is one line. The blackout
-//! at the end is every run's and nobody's story.
+//! For a failed run, it shows the notable events that led to the violation, and the violating event
+//! itself. For a scenario with `[shows]`, it centres on the first re-election, and for other runs
+//! on the first fault. If there is neither, it shows the first occurrences of each kind of event.
+//!
+//! Elections are detected from the nodes' state symbols, so this module is independent of node
+//! types. Repeated events are merged into one line. The final power loss is omitted, because every
+//! run has one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,42 +17,46 @@ use kernel::outcome::{Line, Violation};
 use crate::terminal::Paint;
 use crate::text::{instant, legible};
 
-/// Lines of a story at most.
+/// The maximum number of lines in a timeline.
 pub const LINES_MAX: usize = 20;
-/// Of a failure's story of that length, how many are the culprit's own, however long ago.
+/// How many of the `LINES_MAX` lines are reserved for earlier events of the violating host, however
+/// old.
 const OWN_MAX: usize = 8;
-/// Of any other story of that length, how many lead up to an election, and to a fault.
+/// How many of the `LINES_MAX` lines precede the election, or the fault, on which a timeline
+/// centres.
 const BEFORE_ELECTION: usize = 9;
 const BEFORE_FAULT: usize = 5;
-/// Up to so many nodes have a wide column each.
+/// With more nodes than this, each node's state column is one character wide.
 const WIDE_MAX: usize = 9;
-/// Longer heads push the marks aside instead of widening every line.
+/// The maximum width of the event column. A longer event shifts its own state symbols instead of
+/// widening every line.
 const HEAD_MAX: usize = 44;
 
-/// Where the legend begins.
+/// The indentation of the legend.
 pub const LEGEND_AT: usize = 23;
 const LEGEND: &str = ". follower   C candidate   L leader   ~ paused or stalled   # down";
 /// The legend of nodes that report no role.
 const LEGEND_WITHOUT_ROLES: &str = ". up   ~ paused or stalled   # down";
 
-/// The lines to tell, by index; the second list are those to be marked.
+/// The events selected for a timeline, as indexes into the trace.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Choice {
-    /// In order.
+    /// The selected events, in ascending order.
     pub lines: Vec<usize>,
-    /// What was done to the cluster, and what it is all about.
+    /// The events marked with `!`: faults, and the events on which the timeline centres.
     pub loud: BTreeSet<usize>,
 }
 
-/// What led to a violation, in so many lines at most.
+/// Selects up to `max_lines` events that led to a violation.
 pub fn before(trace: &[Line], violation: &Violation, most: usize) -> Choice {
     let until = trace.partition_point(|l| l.at <= violation.at_ns);
     let past = &trace[..until];
     let culprit = past.iter().rposition(|l| {
         l.at == violation.at_ns && violation.hosts.contains(&l.host) && l.source != "fault"
     });
-    // What the culprit did of the same kind before, be it ever so small, and what became of its host
-    // belong to the story however long ago they were; the rest is what happened last.
+    // Include the violating host's earlier events of the same kind, even minor ones, and its host
+    // events (such as boots and power losses), however old they are. Fill the rest with the most
+    // recent notable events.
     let kind = culprit.map(|c| (&past[c].host, past[c].word));
     let own = |l: &Line| {
         kind.is_some_and(|(host, word)| l.host == *host && (l.word == word || l.source == "host"))
@@ -66,7 +72,8 @@ pub fn before(trace: &[Line], violation: &Violation, most: usize) -> Choice {
     choice(trace, chosen, culprit)
 }
 
-/// The lines of these operations, marked, and what happened to the cluster up to the last of them.
+/// Selects and highlights the events of these operations, and adds notable events up to the last of
+/// them.
 pub fn around_operations(trace: &[Line], operations: &[Operation], most: usize) -> Choice {
     let own = |operation: &Operation, at: u64, word: &str| {
         let is_it = |line: &Line| {
@@ -85,7 +92,7 @@ pub fn around_operations(trace: &[Line], operations: &[Operation], most: usize) 
     }
     let end = marked.last().map_or(trace.len(), |last| *last);
     let start = marked.first().copied().unwrap_or_default();
-    // Faults go first, and what happened between the operations goes before what preceded them.
+    // Prefer events between the operations to earlier ones, and within each group prefer faults.
     let mut context: Vec<usize> = worth(&trace[..end]).filter(|i| !marked.contains(i)).collect();
     context.sort_by_key(|i| (*i > start, trace[*i].source == "fault", *i));
     let room = most.saturating_sub(marked.len());
@@ -97,17 +104,18 @@ pub fn around_operations(trace: &[Line], operations: &[Operation], most: usize) 
     choice
 }
 
-/// What an illness is about, in so many lines at most.
+/// Selects up to `max_lines` events around the first re-election, or else the first fault.
 pub fn around_election(trace: &[Line], most: usize) -> Choice {
     tell(trace, election(trace).or_else(|| fault(trace)), most)
 }
 
-/// What any other run is about, in so many lines at most.
+/// Selects up to `max_lines` events around the first fault, or else the first re-election.
 pub fn around_fault(trace: &[Line], most: usize) -> Choice {
     tell(trace, fault(trace).or_else(|| election(trace)), most)
 }
 
-/// A line to tell of and how much of a story leads up to it; without one, what happened first.
+/// Selects events around `anchor`, given as (trace index, lines before it). Without an anchor,
+/// selects first occurrences.
 fn tell(trace: &[Line], anchor: Option<(usize, usize)>, most: usize) -> Choice {
     match anchor {
         Some((anchor, before)) => around(trace, anchor, before, most),
@@ -115,7 +123,7 @@ fn tell(trace: &[Line], anchor: Option<(usize, usize)>, most: usize) -> Choice {
     }
 }
 
-/// What happened for the first time goes before what happened again.
+/// Selects the first occurrence of each kind of event, then the second, and so on.
 fn firsts(trace: &[Line], most: usize) -> Choice {
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
     let told = worth(before_blackout(trace)).map(|i| {
@@ -143,7 +151,7 @@ fn before_blackout(trace: &[Line]) -> &[Line] {
     &trace[..end.unwrap_or(trace.len())]
 }
 
-/// Lines worth telling; one that says again what the last one said is not.
+/// Returns the indexes of notable events, skipping consecutive duplicates.
 fn worth(trace: &[Line]) -> impl Iterator<Item = usize> {
     let mut last = None;
     let worth = trace.iter().enumerate().filter(|(_, l)| l.weight >= Weight::Story);
@@ -154,7 +162,7 @@ fn alike(a: &Line, b: &Line) -> bool {
     (&a.host, &a.text, &a.marks) == (&b.host, &b.text, &b.marks)
 }
 
-/// How often the next lines worth telling say what this one says.
+/// Counts the consecutive duplicates of event `at` among the notable events before `next`.
 fn repeats(trace: &[Line], at: usize, next: Option<usize>) -> usize {
     let rest = &trace[at + 1..next.unwrap_or(trace.len()).max(at + 1)];
     let worth = rest.iter().filter(|l| l.weight >= Weight::Story);
@@ -167,7 +175,8 @@ fn choice(trace: &[Line], lines: Vec<usize>, about: Option<usize>) -> Choice {
     Choice { lines, loud }
 }
 
-/// The first line by which a node becomes a candidate after some node had been leader.
+/// Finds the first event at which a node becomes a candidate after there has been a leader. Returns
+/// it as an anchor for `select_around`.
 fn election(trace: &[Line]) -> Option<(usize, usize)> {
     let trace = before_blackout(trace);
     let led = trace.iter().position(|l| l.marks.contains(&'L'))?;
@@ -179,12 +188,12 @@ fn election(trace: &[Line]) -> Option<(usize, usize)> {
     Some(((led + 1..trace.len()).find(stands)?, BEFORE_ELECTION))
 }
 
-/// The first thing that was done to the cluster.
+/// Finds the first fault, and returns it as an anchor for `select_around`.
 fn fault(trace: &[Line]) -> Option<(usize, usize)> {
     Some((trace.iter().position(|l| l.source == "fault")?, BEFORE_FAULT))
 }
 
-/// Renders the chosen lines, with a heading and a legend.
+/// Renders the selected events, with a heading and a legend.
 pub fn render(trace: &[Line], choice: &Choice, paint: Paint) -> String {
     let next = |at: usize| choice.lines.get(at + 1).copied();
     let chosen = choice.lines.iter().enumerate();
@@ -198,7 +207,7 @@ pub fn render(trace: &[Line], choice: &Choice, paint: Paint) -> String {
     let nodes = lines.map(|l| l.marks.len()).max().unwrap_or(0);
     let clock = choice.lines.last().map_or(0, |i| instant(trace[*i].at).len());
     let margin = 4 + clock + 2 + sources + 2 + width + 2;
-    let mut out = format!("{:<margin$}{}\n", "  story", names(nodes));
+    let mut out = format!("{:<margin$}{}\n", "  timeline", names(nodes));
     for (line, loud, again) in chosen {
         let (head, note) = split(line);
         let times = if again > 0 { format!("  {} times", again + 1) } else { String::new() };
@@ -223,7 +232,7 @@ pub fn render(trace: &[Line], choice: &Choice, paint: Paint) -> String {
 /// Renders every line of a trace.
 pub fn render_all(trace: &[Line], paint: Paint) -> String {
     let lines = (0..trace.len()).collect();
-    render(trace, &choice(trace, lines, None), paint).replacen("  story", "  trace", 1)
+    render(trace, &choice(trace, lines, None), paint).replacen("  timeline", "  trace   ", 1)
 }
 
 fn names(nodes: usize) -> String {
@@ -238,13 +247,13 @@ fn marks(line: &Line) -> String {
     line.marks.iter().map(|m| format!("{m}{gap}")).collect()
 }
 
-/// Who did what, and what else there is to say.
+/// Splits an event into its summary (host and action) and its details.
 fn split(line: &Line) -> (String, &str) {
     let (head, note) = line.text.split_once(", ").unwrap_or((&line.text, ""));
     match line.source {
         "fault" => (legible(&line.text), ""),
         "phase" => (line.text.clone(), ""),
-        // What a program prints has commas of its own.
+        // A program's output may contain commas, so it is not split.
         "program" | "history" => (format!("{} {}", line.host, line.text), ""),
         _ => (format!("{} {head}", line.host), note),
     }
@@ -269,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_ends_with_its_own_line_even_if_that_is_a_detail() {
+    fn failure_timeline_ends_with_the_violating_event_even_if_minor() {
         let mut trace: Vec<Line> =
             (0..30).map(|i| line(i, "n1", "tick", Weight::Story, "..")).collect();
         trace[25] = line(25, "n1", "crash", Weight::Story, "#.");
@@ -281,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn an_illness_is_told_around_the_first_election_after_a_leader() {
+    fn timeline_centres_on_the_first_reelection() {
         let mut trace = vec![line(0, "n1", "candidate", Weight::Story, "C.")];
         trace.push(line(1, "n1", "leader", Weight::Story, "L."));
         trace.extend((2..40).map(|i| line(i, "n1", "work", Weight::Story, "L.")));
@@ -294,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn any_other_run_is_told_around_its_first_fault_and_without_the_blackout() {
+    fn timeline_centres_on_the_first_fault_and_omits_the_final_fault() {
         let mut trace: Vec<Line> =
             (0..9).map(|i| line(i, "n1", "work", Weight::Story, "L.")).collect();
         trace.push(line(9, "n1", "crash", Weight::Story, "#."));
@@ -305,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_election_what_happened_first_is_told_before_what_happened_again() {
+    fn without_an_anchor_first_occurrences_are_preferred() {
         let mut trace: Vec<Line> =
             (0..30).map(|i| line(i, "n1", "work", Weight::Story, "L.")).collect();
         trace[27] = line(27, "n1", "late", Weight::Story, "L.");
@@ -317,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_again_and_again_is_said_once() {
+    fn repeated_events_are_merged() {
         let mut trace = vec![line(1, "n1", "work", Weight::Story, "L."); 5];
         trace.insert(2, line(1, "n2", "small", Weight::Detail, "L."));
         trace.push(line(2, "n1", "work", Weight::Story, "L."));
@@ -329,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_story_reads_like_the_design() {
+    fn timeline_has_the_expected_layout() {
         let trace = vec![
             line(20_288_114_000, "n1", "candidate", Weight::Story, "C...."),
             line(20_301_305_000, "n3", "crash", Weight::Story, "C.#.."),
@@ -337,7 +346,7 @@ mod tests {
         let choice = before(&trace, &violation(20_301_305_000, "n3"), LINES_MAX);
         let text = render(&trace, &choice, Paint::Off);
         let want = [
-            "  story                                    n1  n2  n3  n4  n5",
+            "  timeline                                 n1  n2  n3  n4  n5",
             "    20.288 114  raft   n1 candidate         C   .   .   .   .     term 2",
             "  ! 20.301 305  fault  crash, term 2        C   .   #   .   .",
             "                       . follower   C candidate   L leader   ~ paused or stalled   # down",

@@ -16,7 +16,7 @@ pub fn map_file(name: &str, column: Option<&str>) -> String {
 }
 
 impl StudyReport<'_> {
-    /// The cells by the first two columns of the front.
+    /// Plots the cells by the first two columns that the study minimises.
     pub(super) fn plane(&self) -> Option<Plane> {
         let &[x, y, ..] = &self.study.minimise[..] else { return None };
         self.plane_of([x, y])
@@ -40,7 +40,7 @@ impl StudyReport<'_> {
         (!spots.is_empty()).then(|| Plane { names: [0, 1].map(name), spots })
     }
 
-    /// The heat maps, if the study has any, each with its column but for the first.
+    /// Renders the study's heat maps, as (column name, SVG). The name is `None` for the first map.
     pub fn maps(&self) -> Vec<(Option<&str>, String)> {
         let Some(map) = &self.study.map else { return Vec::new() };
         let name =

@@ -1,4 +1,4 @@
-//! What follows from a study's table, and the pieces that several formats share.
+//! The conclusions drawn from a study's table, and helpers that the output formats share.
 
 use host::text::quoted;
 use kernel::study::advice::{Advice, Cell, Table};
@@ -18,7 +18,7 @@ pub struct StudyReport<'a> {
 }
 
 impl<'a> StudyReport<'a> {
-    /// Draws the conclusions.
+    /// Computes the Pareto front, the constraint violations and the recommendations.
     pub fn new(result: &'a StudyResult) -> StudyReport<'a> {
         let study = &result.loaded.study;
         let table = &result.table;
@@ -34,7 +34,7 @@ impl<'a> StudyReport<'a> {
         }
     }
 
-    /// The command that reruns the first of these runs.
+    /// Returns the command that reruns the first of the `failed` runs.
     pub(super) fn again(&self, failed: &FailedRuns) -> String {
         let program = self.result.program;
         let seed = failed.seed;
@@ -43,7 +43,8 @@ impl<'a> StudyReport<'a> {
         format!("{program} run {scenario} --seed {seed} {sets}").trim_end().to_string()
     }
 
-    /// What was set on the command line, as it was typed, after `before`; nothing if nothing was.
+    /// Returns `before` followed by the user's `--set` options, or an empty string if there were
+    /// none.
     pub(super) fn typed(&self, before: &str) -> String {
         let sets = set(&self.result.loaded.typed);
         if sets.is_empty() { sets } else { format!("{before}{sets}") }
@@ -55,19 +56,19 @@ impl<'a> StudyReport<'a> {
         marks.iter().filter(|m| m.0).map(|m| m.1).collect()
     }
 
-    /// The unit in which a column is shown, and what its numbers are divided by.
+    /// Returns a column's display unit, and the divisor that converts its values to that unit.
     pub(super) fn scale(&self, column: usize) -> (String, f64) {
         let greatest = self.table.cells.iter().filter_map(|c| c.mean(column)).fold(0.0, f64::max);
         shown_in(&self.table.unit(self.study, column), greatest)
     }
 }
 
-/// In how many seeds a cell was measured.
+/// Returns the number of seeds for which a cell has measurements.
 pub(super) fn seeds_of(cell: &Cell) -> usize {
     cell.summaries.iter().flatten().map(|s| s.seeds).max().unwrap_or(0)
 }
 
-/// Sets as they are typed.
+/// Formats (key, value) pairs as `--set` options.
 fn set(sets: &[(String, String)]) -> String {
     let word =
         |(key, value): &(String, String)| format!("--set {}", quoted(&format!("{key}={value}")));

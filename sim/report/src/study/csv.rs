@@ -1,5 +1,5 @@
-//! A study as CSV: one line for each cell and column, without figures where the column was not measured.
-//! Times are in ms, sizes in bytes.
+//! A study as CSV, with one line per cell and column. The statistics are empty if the column was
+//! not measured. Times are in ms, sizes in bytes.
 
 use kernel::study::statistics::Summary;
 
@@ -35,7 +35,7 @@ impl StudyReport<'_> {
     }
 }
 
-/// The figures of a line of CSV, in the order of its head; empty where nothing was measured.
+/// Returns the statistics of a CSV line in header order, or empty fields if nothing was measured.
 fn figures(summary: Option<&Summary>) -> Vec<String> {
     let Some(s) = summary else { return vec![String::new(); 9] };
     let [low, high] = s.ci;
@@ -43,7 +43,7 @@ fn figures(summary: Option<&Summary>) -> Vec<String> {
     numbers.iter().map(f64::to_string).collect()
 }
 
-/// A field of CSV, quoted where it must be.
+/// Quotes a CSV field if necessary.
 fn field(text: &str) -> String {
     if text.contains([',', '"', '\n']) {
         return format!("\"{}\"", text.replace('"', "\"\""));

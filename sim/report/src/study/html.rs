@@ -8,30 +8,30 @@ use crate::html;
 use crate::layout::{Layout, Part};
 
 impl StudyReport<'_> {
-    /// As a page to look at. A study that says nothing of a front or a map is drawn by its first columns and
-    /// parameters.
+    /// Builds the HTML report. If the study specifies no Pareto front or heat map, its first
+    /// columns and parameters are plotted.
     pub fn layout(&self) -> Layout {
         let seeds = &self.result.seeds;
-        let cells = self.table.cells.len();
+        let cells = host::human::counted(self.table.cells.len(), "cells");
         let mut page = Layout::new(&self.study.name);
         page.lead(&self.study.title);
         page.lead(&format!(
-            "{cells} cells of {}, seeds {seeds:?}{}",
+            "{cells} of {}, seeds {seeds:?}{}",
             self.study.scenario,
             self.typed(", ")
         ));
         let advice = self.advice.iter().map(|advice| Part::Text(advice.text.clone()));
         page.section(const { head("recommended") }, advice);
         let turns = self.study.turns.iter().map(|bound| self.table.turns(self.study, bound));
-        page.section(const { head("on what it turns") }, turns.map(Part::Text));
+        page.section(const { head("deciding parameters") }, turns.map(Part::Text));
         let first = || self.plane_of([0, (self.study.columns.len() > 1).then_some(1)?]);
-        page.section(const { head("front") }, self.plane().or_else(first).map(Part::Plane));
+        page.section(const { head("Pareto front") }, self.plane().or_else(first).map(Part::Plane));
         let usual = Map { x: 0, y: 1, columns: vec![0], log: false };
         if let Some(map) =
             self.study.map.as_ref().or((self.study.params.len() > 1).then_some(&usual))
         {
             let maps = map.columns.iter().map(|column| html::heat(&self.map(map, *column)));
-            page.section(const { head("map") }, maps.map(Part::Drawn));
+            page.section(const { head("heat map") }, maps.map(Part::Drawn));
         }
         let means = Part::Table(self.means(), 1 + self.study.params.len());
         let legend = Part::Drawn(html::preformatted(self.legend().trim_start_matches('\n')));

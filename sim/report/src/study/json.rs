@@ -15,7 +15,7 @@ struct StudyJson<'a> {
     study: &'a str,
     scenario: &'a str,
     seeds: String,
-    /// What was set on the command line.
+    /// The `--set` options from the command line.
     sets: Settings<'a>,
     /// The unit of each column.
     units: BTreeMap<&'a str, String>,

@@ -1,5 +1,5 @@
-//! A study for the terminal: means with their intervals, to three significant digits, and quantiles where the
-//! table stays readable.
+//! A study's report for the terminal: means with their confidence intervals, to three significant
+//! digits, and quantiles if that table is short enough.
 
 use kernel::study::FailedRuns;
 use kernel::study::column::figure;
@@ -10,9 +10,9 @@ use crate::glossary::{self, head, heads};
 use crate::table::{row, table, wrapped};
 use crate::terminal::Paint;
 
-/// Quantiles are printed for people up to so many lines.
+/// The quantile table is omitted if it would have more rows than this.
 const QUANTILES_MAX: usize = 48;
-/// The front is drawn from so many cells on.
+/// The minimum number of cells for which the Pareto front is plotted.
 const PICTURED_MIN: usize = 8;
 
 impl StudyReport<'_> {
@@ -28,7 +28,7 @@ impl StudyReport<'_> {
             self.typed("   ")
         );
         let other = Some(&self.study.scenario).filter(|_| self.study.place == "--scenario");
-        let other = other.map_or(String::new(), |name| format!(", asked of {name}"));
+        let other = other.map_or(String::new(), |name| format!(" (scenario {name})"));
         text.push_str(&format!("  {}{other}\n\n", self.study.title));
         text.push_str(&table(self.means(), 2, Some(1 + self.study.params.len())));
         text.push_str(&self.failures());
@@ -45,7 +45,7 @@ impl StudyReport<'_> {
         text
     }
 
-    /// The front, where there are cells enough to see something.
+    /// Renders the Pareto plot, if there are enough cells for it to be useful.
     fn picture(&self) -> String {
         match self.plane().filter(|_| self.table.cells.len() >= PICTURED_MIN) {
             Some(plane) => format!("\n{}", plane.text()),
@@ -53,14 +53,15 @@ impl StudyReport<'_> {
         }
     }
 
-    /// The kinds of failed runs, each with how its first is run again.
+    /// Lists the failed runs by kind, each with the command that reruns the first of them.
     fn failures(&self) -> String {
         let line = |f: &FailedRuns| format!("  failed  {} {}: {}\n", f.runs, f.kind, self.again(f));
         let lines: String = self.result.failures.iter().map(line).collect();
         if lines.is_empty() { lines } else { format!("\n{lines}") }
     }
 
-    /// On what a bound turns: one step after the other, and the sentence.
+    /// Renders which parameters decide the study's bound: the effect of each in turn, and the
+    /// conclusion.
     fn turns(&self, paint: Paint) -> String {
         let Some(bound) = &self.study.turns else { return String::new() };
         let (unit, scale) = self.scale(bound.column);
@@ -68,18 +69,19 @@ impl StudyReport<'_> {
         let mut text = String::new();
         let steps = self.table.ladder(self.study, bound.column);
         if !steps.is_empty() {
-            let [parameter, from, to, then] = const { heads(["parameter", "from", "to", "then"]) };
+            let [parameter, from, to, then] =
+                const { heads(["parameter", "from", "to", "afterwards"]) };
             let mut rows = vec![row([parameter, from, to, name.trim_end(), then])];
             rows.extend(steps.iter().map(|step| {
                 let [before, after] = step.means.map(|mean| figure(mean / scale));
                 let [from, to] = &step.values;
                 row([&self.study.params[step.param].name, from, to, &before, &after])
             }));
-            let title = paint.bold(const { head("one after the other") });
+            let title = paint.bold(const { head("effect of each parameter") });
             text.push_str(&format!("\n  {title}\n{}", table(rows, 4, Some(3))));
         }
         let told = wrapped(&self.table.turns(self.study, bound), 4, 100);
-        text + &format!("\n  {}\n{told}", paint.bold(const { head("on what it turns") }))
+        text + &format!("\n  {}\n{told}", paint.bold(const { head("deciding parameters") }))
     }
 
     pub(super) fn means(&self) -> Vec<Vec<String>> {
@@ -105,13 +107,13 @@ impl StudyReport<'_> {
     pub(super) fn legend(&self) -> String {
         let several = self.table.cells.iter().any(|c| seeds_of(c) >= INTERVAL_SEEDS);
         let bootstrap = format!(
-            "Means, and in brackets 95 % intervals of the mean by {RESAMPLES} bootstrap \
-             resamples; differences between cells are paired by seed."
+            "Values are means, with 95% confidence intervals in brackets ({RESAMPLES} bootstrap \
+             resamples). Differences between cells are paired by seed."
         );
         let told = if several {
             bootstrap.as_str()
         } else {
-            "Means of fewer than 3 seeds: too few for intervals."
+            "Values are means. Confidence intervals need at least 3 seeds."
         };
         let mut text = format!("\n{}", wrapped(told, 2, 100));
         let mut say = |there: bool, line: String| {
@@ -123,10 +125,10 @@ impl StudyReport<'_> {
             self.study.minimise.iter().map(|c| self.study.columns[*c].name.as_str()).collect();
         let bounds: Vec<&str> = self.study.constraints.iter().map(|c| c.text.as_str()).collect();
         let several = self.advice.iter().any(|a| !a.as_good.is_empty());
-        let equals = if several { ", with all that these seeds cannot tell from it" } else { "" };
+        let equals = if several { ", or statistically indistinguishable from it" } else { "" };
         say(!self.advice.is_empty(), format!("> recommended{equals}"));
         say(!columns.is_empty(), format!("* on the Pareto front of {}", columns.join(", ")));
-        say(!bounds.is_empty(), format!("x breaks a constraint: {}", bounds.join(", ")));
+        say(!bounds.is_empty(), format!("x violates a constraint: {}", bounds.join(", ")));
         text
     }
 
@@ -151,7 +153,7 @@ impl StudyReport<'_> {
     }
 }
 
-/// A mean with its interval, in units of `scale`.
+/// Formats a mean with its confidence interval, both divided by `scale`.
 pub fn interval(summary: Option<&Summary>, scale: f64) -> String {
     let Some(s) = summary else { return "-".to_string() };
     let [mean, low, high] = [s.mean, s.ci[0], s.ci[1]].map(|n| figure(n / scale));

@@ -1,9 +1,10 @@
-//! What a sweep found, for a CI job: as JUnit, as Markdown, as annotations and a summary where GitHub's
-//! variables are set, as seeds to run again. All are made of one list, in which failures are told by their
-//! kind (`kind`), and a kind that a file knows is named so. With `--new-only` it fails nothing.
+//! A sweep's failures for CI jobs: JUnit XML, Markdown, a list of failed seeds, and, if GitHub's
+//! environment variables are set, annotations and a step summary. All formats group failures by
+//! [`Kind`]. A kind that is in the file of known failures is labelled as seen before, and with
+//! `--new-only` does not fail the sweep.
 //!
-//! Files are written anew after each scenario, so a sweep of all that is cut off leaves what it had.
-//! Left out: measures; JSON has them.
+//! Files are rewritten after each scenario, so an interrupted sweep of several scenarios leaves its
+//! results so far. Metrics are only in the JSON output.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -24,22 +25,22 @@ use kernel::session::Session;
 /// The files that a sweep writes for a CI job, and the one that it reads.
 #[derive(Clone, Debug, Default)]
 pub struct Files {
-    /// JUnit's XML.
+    /// Where to write JUnit XML.
     pub junit: Option<PathBuf>,
-    /// Markdown.
+    /// Where to write the Markdown summary.
     pub markdown: Option<PathBuf>,
-    /// The seeds that failed.
+    /// Where to write the list of failed seeds.
     pub failed_seeds: Option<PathBuf>,
-    /// The kinds of failures that were seen before.
+    /// The file of known failure kinds.
     pub known: Option<PathBuf>,
     /// Whether to write this sweep's kinds into `known`.
     pub remember: bool,
 }
 
-/// The sweeps so far.
+/// Collects the failures of one or more sweeps, and writes them in the CI formats.
 pub struct Findings {
     files: Files,
-    /// Whether lines of seeds have to say of which scenario they are.
+    /// Whether several scenarios are swept, so that each failed seed is listed with its scenario.
     several: bool,
     known: BTreeSet<Kind>,
     root: PathBuf,
@@ -48,7 +49,8 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// Reads what is known, and refuses places where nothing can be written, before any seed runs.
+    /// Reads the known failures and checks that the output files are writable, before any seed
+    /// runs.
     pub fn new(session: &Session, files: &Files, several: bool) -> Result<Findings, Error> {
         let remembered = files.known.as_ref().filter(|_| files.remember);
         let typed = [(files.junit.as_ref(), "xml"), (files.markdown.as_ref(), "md")];
@@ -59,11 +61,12 @@ impl Findings {
         {
             if !taken.insert(path) {
                 return Err(Error::usage(format!(
-                    "{}: each option needs a file of its own",
+                    "{} is named by more than one option; give each a different file",
                     path.display()
                 )));
             }
-            // Only a scenario is surely not meant.
+            // Accept any extension but `.toml`, which is probably a scenario that must not be
+            // overwritten.
             let own = path
                 .extension()
                 .and_then(|e| e.to_str())
@@ -76,7 +79,7 @@ impl Findings {
         Ok(Findings { files: files.clone(), several, known, root, home, suites: Vec::new() })
     }
 
-    /// The kinds that were seen before.
+    /// The known failure kinds.
     pub fn known(&self) -> &BTreeSet<Kind> {
         &self.known
     }
@@ -94,7 +97,7 @@ impl Findings {
                 file.and_then(|mut file| file.write_all(markdown::render(&suite).as_bytes()));
             written.map_err(|error| Error::io(path, &error))?;
         }
-        // Seeds that were not run say nothing of what is gone.
+        // Only a complete sweep shows that a known failure is gone.
         let seeds = &result.seeds;
         let is_complete =
             seeds.listed.is_none() && seeds.shard.of == 1 && result.tally.seeds == seeds.count();
@@ -108,7 +111,7 @@ impl Findings {
         self.write()
     }
 
-    /// The file of a scenario that was asked for by name or path, if it has one here.
+    /// Returns the file of a scenario that was given by name or path, if it is in this project.
     fn scenario_file(&self, asked: &str) -> Option<String> {
         let folders = ["scenarios", "scenarios/incidents"];
         let places = folders.map(|folder| format!("{}/{folder}/{asked}.toml", self.home));
@@ -116,7 +119,7 @@ impl Findings {
         is_toml(asked).then(|| asked.to_string()).or(own)
     }
 
-    /// Writes the files that were asked for.
+    /// Writes the requested files.
     pub fn write(&self) -> Result<(), Error> {
         let Files { junit, markdown, failed_seeds, .. } = &self.files;
         let write = |path: &Option<PathBuf>, text: &dyn Fn() -> String| {
@@ -131,7 +134,8 @@ impl Findings {
     }
 }
 
-/// The seeds that failed, in their order.
+/// Lists the failed seeds in ascending order, one per line, with the scenario's name if `named` is
+/// set.
 fn seeds(suite: &Suite, named: bool) -> String {
     let mut seeds: Vec<u64> = suite.findings.iter().flat_map(|f| &f.seeds).copied().collect();
     seeds.sort_unstable();
@@ -145,7 +149,7 @@ mod tests {
     use crate::sweep::suite::Finding;
 
     #[test]
-    fn what_a_node_said_stays_text() {
+    fn untrusted_text_is_escaped_in_every_format() {
         let said = "<b>&\"``x`\u{1b}[0m\n::error::100%".to_string();
         let kind = Kind {
             scenario: said.clone(),

@@ -2,7 +2,7 @@
 
 use super::suite::{Finding, KINDS_MAX, Suite};
 
-/// A line for each kind: an error, or a notice of what is excused.
+/// Renders one annotation per failure kind: an error, or a notice if the failure is excused.
 pub fn annotations(suite: &Suite) -> String {
     let data = |text: &str| text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
     let property = |text: &str| data(text).replace(':', "%3A").replace(',', "%2C");

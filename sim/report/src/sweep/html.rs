@@ -1,6 +1,6 @@
-//! The page of a sweep: what failed, by class and claim, each kind with the commands that show and shrink
-//! it. Of several scenarios those come first that failed. The page is made of tallies, so a sweep that was
-//! resumed or merged has the same one as a sweep that ran through.
+//! The HTML report of a sweep: failures grouped by class and check, each with the commands that
+//! rerun and shrink it. Failed scenarios come first. The report is built from tallies, so a resumed
+//! or merged sweep gives the same report as an uninterrupted one.
 
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use kernel::error::Error;
 use kernel::files::{writable, write_atomically};
 use kernel::sweep::tally::{Alike, Example};
 
-/// What one scenario came to.
+/// The report's section for one scenario.
 struct Part {
     name: String,
     verdict: (Tone, &'static str),
@@ -28,17 +28,17 @@ struct Part {
     content: Html,
 }
 
-/// A page that grows by a scenario at a time.
+/// The HTML report of a sweep, to which scenarios are added one at a time.
 pub struct SweepPage {
     path: PathBuf,
     registry: &'static Registry,
-    /// So many are to be swept.
+    /// The total number of scenarios to sweep.
     scenarios: usize,
     parts: Vec<Part>,
 }
 
 impl SweepPage {
-    /// Refuses at once a place where it cannot be written.
+    /// Creates an empty report. Fails immediately if `path` is not writable.
     pub fn new(
         path: &Path,
         registry: &'static Registry,
@@ -48,7 +48,7 @@ impl SweepPage {
         Ok(SweepPage { path: path.into(), registry, scenarios, parts: Vec::new() })
     }
 
-    /// Adds a scenario and writes the page anew, so it is there however the sweep ends.
+    /// Adds a scenario and rewrites the file, so that it exists however the sweep ends.
     pub fn add(&mut self, result: &SweepResult) -> Result<(), Error> {
         let summary = &Summary(result);
         let SweepResult { tally, scenario, seeds, .. } = result;
@@ -62,11 +62,12 @@ impl SweepPage {
         content.extend(kinds.iter().map(|alike| self.kind(summary, alike)));
         let told =
             preformatted(&(kept::render(&result.kept, Paint::Off) + &summary.body(Paint::Off)));
-        // Where no seed failed, only the summary says why the sweep did.
+        // If the sweep failed although no seed did, only the text summary has the reason, so show
+        // it expanded.
         let open = kinds.is_empty() && (summary.exit_code() != exit::OK || self.scenarios == 1);
-        let handle = Html::element("summary", "", [text(const { head("as text") })]);
+        let handle = Html::element("summary", "", [text(const { head("terminal output") })]);
         content.push(if open { told } else { Html::element("details", "", [handle, told]) });
-        // A signal between two scenarios sums the first of them up once more.
+        // A signal between two scenarios adds the earlier one a second time.
         self.parts.retain(|part| part.name != scenario.name);
         self.parts.push(Part {
             name: scenario.name.clone(),
@@ -86,7 +87,7 @@ impl SweepPage {
     fn kind(&self, summary: &Summary<'_>, alike: &Alike) -> Html {
         let examples = &alike.examples;
         let soonest = examples.iter().min_by_key(|example| example.at_ns);
-        let failed = &soonest.expect("a kind has a seed").failed;
+        let failed = &soonest.expect("a failure group has at least one seed").failed;
         let share = format!("{} of {} seeds", grouped(alike.seeds), grouped(summary.tally.seeds));
         let title = [
             Html::element("span", "badge bad", [text(&failed.what)]),
@@ -96,7 +97,8 @@ impl SweepPage {
         let mut all = vec![Html::element("h3", "", title)];
         let check = self.registry.check(failed.check.split('(').next().unwrap_or_default());
         all.extend(check.map(|check| Html::element("p", "", [text(check.about)])));
-        // The others are flaky, or take their process with them.
+        // A failure with a `text` is flaky or killed its process, so `run --report` would not show
+        // it.
         if failed.text.is_none() {
             let look = format!("{} --report seed-{}.html", summary.again(failed), failed.seed);
             all.push(command(&look));
@@ -112,11 +114,11 @@ impl SweepPage {
                 command(&summary.again(failed)),
             ]
         };
-        let columns = const { heads(["seed", "failed at", "what broke", "again"]) };
+        let columns = const { heads(["seed", "failed at", "violation", "rerun"]) };
         all.push(table(&columns, examples.iter().map(row)));
         let more = alike.seeds - examples.len() as u64;
         if more > 0 {
-            let more = format!("and {} more, in the results", grouped(more));
+            let more = format!("and {} more; see the results file", grouped(more));
             all.push(Html::element("p", "soft", [text(&more)]));
         }
         Html::element("article", "", all)
@@ -125,7 +127,7 @@ impl SweepPage {
     fn render(&self) -> String {
         let worst = &self.parts[0];
         let done = self.parts.len();
-        let sum = |of: fn(&Part) -> u64| grouped(self.parts.iter().map(of).sum());
+        let sum = |of: fn(&Part) -> u64| grouped(self.parts.iter().map(of).sum::<u64>());
         let mut lead = format!("{} of {} seeds failed", sum(|p| p.failed), sum(|p| p.seeds));
         let (tone, word) = match worst.verdict {
             (Tone::Good, _) if done < self.scenarios => (Tone::Warn, "UNFINISHED"),

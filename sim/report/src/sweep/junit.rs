@@ -6,7 +6,7 @@ use super::suite::{Finding, REASON_MAX, Suite};
 use crate::table::short;
 use crate::text::grouped;
 
-/// Text in XML 1.0, which has no way to say most control characters.
+/// Escapes text for XML 1.0. Control characters that it cannot represent become spaces.
 fn xml(text: &str) -> String {
     let one = |c: char| match c {
         '&' | '<' | '>' | '"' | '\n' | '\t' => format!("&#{};", u32::from(c)),
@@ -17,7 +17,8 @@ fn xml(text: &str) -> String {
     text.chars().map(one).collect()
 }
 
-/// Cases are named by kind and not by seed, so that a server which keeps their history knows them again.
+/// Renders the suites as JUnit XML. Test cases are named by failure kind, not by seed, so that a CI
+/// server can track them across builds.
 pub fn render(suites: &[Suite]) -> String {
     let mut text =
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"wavetank\">\n".to_string();

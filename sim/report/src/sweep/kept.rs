@@ -1,4 +1,4 @@
-//! The table of kept plans that were replayed before a sweep.
+//! The table of saved plans that were replayed before a sweep.
 
 use kernel::kept::{Replayed, Status};
 use kernel::outcome::exit;
@@ -6,7 +6,7 @@ use kernel::outcome::exit;
 use crate::table::{row, table};
 use crate::terminal::Paint;
 
-/// Kept plans for people; empty if there are none.
+/// Renders the table, or an empty string if no plan was replayed.
 pub fn render(replayed: &[Replayed], paint: Paint) -> String {
     let line = |r: &Replayed| {
         let word = r.status.word().replace('_', " ");
@@ -19,8 +19,8 @@ pub fn render(replayed: &[Replayed], paint: Paint) -> String {
         let again = if r.code == exit::OK { "" } else { &r.again };
         let other = match (r.stale.is_empty(), r.renewed) {
             (true, _) => String::new(),
-            (_, true) => "renewed".to_string(),
-            _ => format!("kept with other {}", r.stale.join(", ")),
+            (_, true) => "updated".to_string(),
+            _ => format!("changed since saved: {}", r.stale.join(", ")),
         };
         row([&word, &r.check, &name, &other, again])
     };
@@ -31,13 +31,14 @@ pub fn render(replayed: &[Replayed], paint: Paint) -> String {
         |r: &Replayed| r.why.as_ref().map(|why| format!("    {}\n", why.replace('\n', "\n    ")));
     let mut why: String = replayed.iter().filter_map(why).collect();
     if replayed.iter().any(|r| r.status == Status::Missed) {
-        let means = "after changes its faults bring the plant out no more; shrink a seed anew";
+        let means = "its faults no longer trigger the injected bug; run `shrink` on a seed again";
         why.push_str(&format!("    missed: {means}\n"));
     }
     if replayed.iter().any(|r| r.status == Status::Passes && !r.stale.is_empty()) {
         why.push_str(
-            "    passes: with this build it is another run, which alone does not show a fix\n",
+            "    passes: this build runs the plan differently, so a pass alone does not prove a \
+             fix\n",
         );
     }
-    format!("  kept plans\n{}{why}\n", table(replayed.iter().map(line).collect(), 4, None))
+    format!("  saved plans\n{}{why}\n", table(replayed.iter().map(line).collect(), 4, None))
 }

@@ -1,9 +1,10 @@
-//! Findings as Markdown. Whatever a check or a node said is set as code, so it stays text.
+//! Findings as Markdown. Text from checks and nodes is put in code spans, so it cannot inject
+//! markup.
 
 use super::suite::{KINDS_MAX, Suite};
 use crate::text::grouped;
 
-/// One line of text as code, whatever backticks it has.
+/// Formats text as a one-line code span, with a fence longer than any run of backticks in it.
 fn code(text: &str) -> String {
     let line = text.replace(char::is_control, " ");
     let fence = "`".repeat(line.split(|c| c != '`').map(str::len).max().unwrap_or(0) + 1);
@@ -11,7 +12,7 @@ fn code(text: &str) -> String {
     format!("{fence}{pad}{line}{pad}{fence}")
 }
 
-/// A scenario's part of a page.
+/// Renders the section for one scenario.
 pub fn render(suite: &Suite) -> String {
     let failed: usize = suite.findings.iter().map(|f| f.seeds.len()).sum();
     let all = grouped(suite.passed + failed as u64);
@@ -28,7 +29,8 @@ pub fn render(suite: &Suite) -> String {
         text.push_str(&format!("- **{title}** in {}\\\n  {reason}\\\n  {command}\n", f.named()));
     }
     if suite.findings.len() > KINDS_MAX {
-        text.push_str(&format!("- and {} more kinds\n", suite.findings.len() - KINDS_MAX));
+        let more = host::human::counted(suite.findings.len() - KINDS_MAX, "more kinds");
+        text.push_str(&format!("- and {more} of failure\n"));
     }
     let whole = suite.whole.iter().chain(&suite.warning).flat_map(|why| why.lines());
     text.extend(whole.map(|line| format!("- {}\n", code(line.trim()))));

@@ -1,4 +1,4 @@
-//! What the CI formats say about the sweep of one scenario: its failures, grouped by kind.
+//! The data that the CI formats share: the failures of one scenario's sweep, grouped by kind.
 
 use kernel::origin::Origin;
 use kernel::outcome::exit;
@@ -11,41 +11,41 @@ use crate::table::short;
 use crate::terminal::Paint;
 use crate::text::grouped;
 
-/// Seeds of a kind that are named.
+/// The maximum number of seeds listed per failure kind.
 const NAMED_MAX: usize = 10;
-/// Kinds on a page; GitHub takes a summary of 1 MiB at most.
+/// The maximum number of failure kinds reported. GitHub limits a step summary to 1 MiB.
 pub const KINDS_MAX: usize = 100;
-/// Characters of a reason.
+/// The maximum length of a failure message, in characters.
 pub const REASON_MAX: usize = 300;
 
-/// Seeds that failed alike.
+/// A group of seeds with the same kind of failure.
 pub struct Finding {
     pub kind: Kind,
     pub seeds: Vec<u64>,
-    /// What the first of them says.
+    /// The failure message of the first seed.
     pub reason: String,
     pub command: String,
     pub known: bool,
-    /// It is known, and known ones fail nothing.
+    /// Whether this is a known failure that `--new-only` ignores.
     pub excused: bool,
 }
 
 /// The sweep of one scenario.
 pub struct Suite {
     pub name: String,
-    /// The scenario's file, if it has one here.
+    /// The scenario's file, if it is in this project.
     pub file: Option<String>,
-    /// Which seeds, and under what changes.
+    /// The seeds that were swept, and the options that modified the scenario.
     pub asked: String,
     /// The build that ran the seeds.
     pub origin: Option<Origin>,
-    /// That seeds which were recorded as failures have passed.
+    /// A warning that seeds which were recorded as failing have now passed.
     pub warning: Option<String>,
     pub verdict: &'static str,
     pub passed: u64,
     pub seconds: f64,
     pub findings: Vec<Finding>,
-    /// Why the sweep fails beside its seeds, if it does.
+    /// Why the sweep fails apart from its failed seeds, if it does.
     pub whole: Option<String>,
 }
 
@@ -59,7 +59,7 @@ impl Finding {
         short(&self.reason, REASON_MAX)
     }
 
-    /// `3 seeds: 4, 9, 61`.
+    /// Lists the seeds, for example `3 seeds: 4, 9, 61`.
     pub fn named(&self) -> String {
         let seeds: Vec<String> = self.seeds.iter().take(NAMED_MAX).map(u64::to_string).collect();
         match self.seeds.len() {

@@ -1,6 +1,7 @@
-//! A sweep for people, as nextest ends: one line to paste per failure, what was reached now and then, what
-//! the faults did, what was measured, and for a clean sweep the failure rate that it excludes. Measures that
-//! count something also say in how many seeds it was seen: the share of seeds with a needless election.
+//! The terminal summary of a sweep, modelled on nextest's: a rerun command per failure, the
+//! `sometimes` conditions reached, the faults' effects and the metrics. A sweep without failures
+//! ends with an upper bound on the failure rate. Count metrics also show in how many seeds they
+//! were nonzero, for example how many seeds had a needless election.
 
 use std::ops::Deref;
 
@@ -45,7 +46,7 @@ impl Summary<'_> {
         let done = grouped(self.tally.seeds);
         let all = grouped(seeds.count());
         let again =
-            if self.exit_code() == exit::INTERRUPTED { "; typed again, it goes on" } else { "" };
+            if self.exit_code() == exit::INTERRUPTED { "; run it again to resume" } else { "" };
         let typed = self.spec.changes.typed();
         let origin = self.origin.as_ref().map_or(String::new(), |o| format!("  origin     {o}\n"));
         format!(
@@ -72,12 +73,13 @@ impl Summary<'_> {
         }
     }
 
-    /// What to type to see a failure again.
+    /// Returns the command that reproduces a failure.
     pub fn again(&self, failed: &Failed) -> String {
         self.command(if failed.what == Verdict::Flaky.word() { "verify" } else { "run" }, failed)
     }
 
-    /// The same for a report that is read later, perhaps with another build.
+    /// Returns the rerun command for a report that may be read later with another build: it names
+    /// the build that recorded the failure.
     pub fn again_elsewhere(&self, failed: &Failed) -> String {
         let again = self.again(failed);
         match self.origin.as_ref().filter(|_| failed.what != Verdict::Flaky.word()) {
@@ -86,7 +88,7 @@ impl Summary<'_> {
         }
     }
 
-    /// A command for the run that failed.
+    /// Returns the command line that applies the subcommand `verb` to the failed run.
     pub fn command(&self, verb: &str, failed: &Failed) -> String {
         let program = self.program;
         let asked = quoted(&self.spec.scenario);
@@ -110,18 +112,19 @@ impl Summary<'_> {
                     grouped(*total)
                 )
             }
-            Gap::Directory(dir) => format!("{} holds no sweep", dir.display()),
+            Gap::Directory(dir) => format!("{} contains no sweep results", dir.display()),
             other => format!("{other:?}"),
         })
     }
 
-    /// All but the first and the last line: nothing in it depends on the wall clock.
+    /// Renders the part of the summary that does not depend on wall-clock time: everything except
+    /// the header, the saved plans and the footer.
     pub fn body(&self, paint: Paint) -> String {
         let notes: String = self.notes().map(|note| format!("  {note}\n")).collect();
         let failures = self.failures(paint);
         let sometimes = self.sometimes(paint);
         if self.tally.mistake.is_some() && self.tally.failed == self.tally.seeds {
-            // What faults did and what was measured says nothing about a test that does not work.
+            // If the test itself is broken, its faults and metrics are meaningless.
             return format!("{notes}{failures}\n");
         }
         let parts = [
@@ -138,7 +141,7 @@ impl Summary<'_> {
         text
     }
 
-    /// What may fail a sweep beside its seeds, a line each.
+    /// Lists the reasons, other than failed seeds, why the sweep may fail, one per line.
     pub fn reasons(&self, paint: Paint) -> String {
         let notes = self.notes().map(|note| format!("  {note}\n"));
         let unreached = self.tally.unreached(&self.scenario);
@@ -179,18 +182,16 @@ impl Summary<'_> {
             let again = self.again(&first.failed);
             more -= if self.tally.new_only { count } else { 0 };
             let head = paint.warn("seen before");
-            let count = grouped(count);
-            seen.push_str(&format!(
-                "  {head}, {count} of the seeds  {}  {}  {again}\n",
-                kind.class, kind.check
-            ));
+            let count = counted(count, "seeds");
+            seen.push_str(&format!("  {head}, {count}  {}  {}  {again}\n", kind.class, kind.check));
         }
         if more > 0 {
-            text.push_str(&format!("  and {} more, in the results\n", grouped(more)));
+            text.push_str(&format!("  and {} more; see the results file\n", grouped(more)));
         }
         for Kindred { seeds, first, .. } in self.tally.kinds.values() {
             if first.failed.has_story() {
-                let label = format!("{}, first {}", counted(seeds.len() as u64, "seeds"), seeds[0]);
+                let label =
+                    format!("{}, first is seed {}", counted(seeds.len() as u64, "seeds"), seeds[0]);
                 text.push_str(&quoting(&label, &first.text));
             }
         }
@@ -204,7 +205,7 @@ impl Summary<'_> {
             let count = match r.count {
                 0 if unreached.contains(&name.as_str()) => paint.bad("never: this fails the sweep"),
                 0 => "never".to_string(),
-                n => format!("{} times, in {} seeds", grouped(n), grouped(r.seeds)),
+                n => format!("{}, in {}", counted(n, "times"), counted(r.seeds, "seeds")),
             };
             row([name, &count])
         };
@@ -224,7 +225,7 @@ impl Summary<'_> {
             let times =
                 |n: u64| if n == 1 { "once".into() } else { format!("{} times", grouped(n)) };
             let what = match fired {
-                0 => format!("{kind} was drawn {} and never fired", times(*drawn)),
+                0 => format!("{kind} was planned {} and never fired", times(*drawn)),
                 _ => format!("{kind} fired {} and never had an effect", times(*fired)),
             };
             let reasons = self.tally.idle.get(kind).into_iter().flatten();
@@ -242,7 +243,7 @@ impl Summary<'_> {
         };
         section(
             const { head("faults") },
-            Some(row(const { heads(["", "drawn", "fired", "effects"]) })),
+            Some(row(const { heads(["", "planned", "fired", "effects"]) })),
             rows,
         ) + &idle
             + &harmless
@@ -259,8 +260,8 @@ impl Summary<'_> {
         let rows: Vec<Vec<String>> =
             asked_for(&self.scenario).into_iter().filter_map(told).collect();
         section(
-            const { head("measures") },
-            Some(row(const { heads(["", "p50", "max", "in seeds"]) })),
+            const { head("metrics") },
+            Some(row(const { heads(["", "p50", "max", "nonzero seeds"]) })),
             rows,
         )
     }
@@ -272,10 +273,12 @@ impl Summary<'_> {
             let done = grouped(t.seeds);
             let limit = self.scenario.ci.seconds;
             let all = grouped(self.seeds.count());
-            let line =
-                format!("out of time: ci.seconds = {limit} passed after {done} of {all} seeds");
+            let line = format!(
+                "out of time: the limit ci.seconds = {limit} was reached after {done} of \
+                     {all} seeds"
+            );
             let rest = match t.too_few(&self.scenario) {
-                true => format!(", and ci.seeds asks for {}", grouped(self.scenario.ci.seeds)),
+                true => format!(", but ci.seeds requires {}", grouped(self.scenario.ci.seeds)),
                 false => String::new(),
             };
             text.push_str(&format!("  {}\n", paint.bad(&format!("{line}{rest}"))));
@@ -285,15 +288,15 @@ impl Summary<'_> {
             let shown = grouped(t.shown);
             let seeds = grouped(t.seeds);
             text.push_str(&format!(
-                "  shown by {shown} of {seeds} seeds; wanted: {wanted}{}\n",
+                "  shown by {shown} of {seeds} seeds; required: {wanted}{}\n",
                 self.unshown()
             ));
         }
         if t.branches.0 > 0 {
-            let all = grouped(t.branches.0);
-            let seeds = grouped(t.branches.1);
+            let all = counted(t.branches.0, "branches");
+            let seeds = counted(t.branches.1, "seeds");
             text.push_str(&format!(
-                "  {all} branches from {seeds} seeds; faults and sometimes include branches\n"
+                "  {all} from {seeds}; the counts of faults and `sometimes` include branches\n"
             ));
         }
         text.push_str(&self.inconclusive(paint));
@@ -302,9 +305,7 @@ impl Summary<'_> {
         let seeds = grouped(t.seeds);
         match t.upper_bound() {
             Some(bound) => {
-                // Two significant digits.
-                let decimals = (-(bound * 100.0).log10().floor() + 1.0).max(0.0) as usize;
-                let rate = format!("failure rate below {:.decimals$}%", bound * 100.0);
+                let rate = format!("failure rate below {}", host::human::percent(bound));
                 text.push_str(&format!("  0 of {seeds} failed: {rate} (95% confidence)\n"));
             }
             None => text.push_str(&format!("  {failed} of {seeds} failed\n")),
@@ -312,7 +313,8 @@ impl Summary<'_> {
         text
     }
 
-    /// The seeds without a verdict, whether they are too many, and why the first has none.
+    /// Renders the `unknown` and `vacuous` seeds: their number, the tolerated limit, and the reason
+    /// for the first of each.
     fn inconclusive(&self, paint: Paint) -> String {
         let t = &self.tally;
         let told = |verdict: Verdict, seeds: &Inconclusive, most, are_too_many: bool| {
@@ -341,7 +343,7 @@ impl Summary<'_> {
             }
     }
 
-    /// What the seeds that passed have checked.
+    /// Renders how many seeds passed, and how much they checked.
     fn checked(&self) -> String {
         let t = &self.tally;
         if t.passed() == 0 {
@@ -354,7 +356,7 @@ impl Summary<'_> {
         format!("  {text}\n")
     }
 
-    /// The first seeds that did not show it.
+    /// Lists the first seeds that did not show the scenario's symptoms.
     fn unshown(&self) -> String {
         let seeds: Vec<String> = self.tally.unshown.iter().map(u64::to_string).collect();
         let more = (self.tally.seeds - self.tally.shown) as usize - seeds.len();

@@ -1,11 +1,11 @@
-// The page of a run: what is shown and chosen, and all that changes it: pointer, keys, search, the lists
-// beside the picture. The address keeps stretch and choice, so a link leads to what its sender saw.
+// The view state of a run's report (visible range and selection) and its controls: pointer, keyboard, search,
+// and the lists beside the diagram. The URL fragment stores the range and selection, so links restore them.
 const { make, addKeys, run, lanes } = window.sheet;
 const { hosts, things } = run;
 
 const SPAN_MIN_NS = 2e3;
 const LISTED_MAX = 100;
-/** A margin, so that what happens last is not on the edge. */
+/** The end of the time axis. It includes a margin, so that the last event is not on the edge. */
 const LAST_NS = run.end * 1.02;
 
 const view = { from: 0, to: LAST_NS, chosen: null, pointed: null, related: [], found: [], shows: () => true };
@@ -13,13 +13,13 @@ const view = { from: 0, to: LAST_NS, chosen: null, pointed: null, related: [], f
 const FILTERS = new Map([
   ["All messages", () => true],
   ["Between nodes", (m) => m.host < run.nodes && m.to < run.nodes],
-  ["Lost or troubled", (m) => m.lost || m.trouble],
+  ["Lost, delayed or corrupted", (m) => m.lost || m.trouble],
   ["No messages", () => false],
   ...[...new Set(things.filter((t) => t.kind === "message").map((m) => m.word))].sort()
     .map((word) => [`Only ${word}`, (m) => m.word === word]),
 ]);
 
-const filter = make("select", { "aria-label": "Which messages", change: applyFilter }, ...[...FILTERS.keys()].map((name) => make("option", {}, name)));
+const filter = make("select", { "aria-label": "Message filter", change: applyFilter }, ...[...FILTERS.keys()].map((name) => make("option", {}, name)));
 const search = make("input", { type: "search", placeholder: "Search: n2 vote, lost, a key …", "aria-label": "Search", input: find, keydown: searchKey });
 const stretch = make("span", { id: "stretch", class: "soft" });
 const heading = make("h2", { id: "listed", "aria-live": "polite" });
@@ -30,7 +30,7 @@ const tip = make("div", { id: "tip", hidden: true });
 const clock = (ns) => run.instant(ns).padStart(run.instant(run.end).length);
 const searching = () => search.value.trim() !== "";
 const listed = () => (searching() ? view.found : run.story);
-/** A fault names its hosts itself. */
+/** A fault's text already names its hosts. */
 const hostOf = (thing) => (thing.word === "fault" ? "" : (hosts[thing.host] ?? ""));
 const title = (thing) => `${hostOf(thing)} ${thing.text}`.trim();
 
@@ -52,7 +52,7 @@ function show(from, span) {
   view.from = Math.max(0, Math.min(from, LAST_NS - length));
   view.to = view.from + length;
   redraw();
-  // Browsers refuse an address that changes too often.
+  // Debounce: browsers limit how often the URL may change.
   clearTimeout(remembering);
   const address = () => `#${[Math.round(view.from), Math.round(view.to), view.chosen?.place ?? ""]}`;
   remembering = setTimeout(() => history.replaceState(null, "", address()), 200);
@@ -62,7 +62,7 @@ const span = () => view.to - view.from;
 const pan = (share) => show(view.from + share * span(), span());
 const showAll = () => show(0, LAST_NS);
 
-/** Around a point of the axis; without one around what is chosen, if that can be seen. */
+/** Zooms around `point` (0 to 1 along the axis), or else the selection if it is visible, or else the centre. */
 function zoom(factor, point) {
   const chosen = (view.chosen?.at - view.from) / span();
   const share = point ?? (chosen >= 0 && chosen <= 1 ? chosen : 0.5);
@@ -96,17 +96,17 @@ function row(thing) {
 
 const note = (text) => make("p", { class: "soft" }, text);
 
-/** The story, or that page of what was found which has the choice. */
+/** Lists the timeline, or the page of search results that contains the selection. */
 function fillList() {
   const all = listed();
   const first = Math.floor(Math.max(0, all.indexOf(view.chosen)) / LISTED_MAX) * LISTED_MAX;
   const next = all[first + LISTED_MAX];
-  heading.textContent = searching() ? `${run.grouped(all.length)} found` : "story";
+  heading.textContent = searching() ? `${run.grouped(all.length)} found` : "timeline";
   list.replaceChildren(...all.slice(first, first + LISTED_MAX).map(row));
   if (next) list.append(make("button", { "data-place": next.place, click: () => choose(next) }, "More"));
 }
 
-/** Marks the line that is chosen, or the place between two lines where the choice belongs. */
+/** Highlights the selected row. If the selection is not listed, marks its position in time between two rows. */
 function markList() {
   const rowOf = (thing) => list.querySelector(`.row[data-place="${thing?.place}"]`);
   if (!rowOf(view.chosen) && listed().includes(view.chosen)) fillList();
@@ -124,17 +124,17 @@ const described = (thing) => [make("strong", {}, title(thing)), ...run.facts(thi
 function fillDetails(thing) {
   if (details.contains(document.activeElement)) lanes.canvas.focus({ preventScroll: true });
   view.related = [];
-  if (!thing) return details.replaceChildren(note("Choose a line above, or anything in the picture, to see what led to it."));
+  if (!thing) return details.replaceChildren(note("Select an event above, or anything in the diagram, to see what caused it."));
   const [{ chain, origin }, all] = [run.causes(thing), run.effects(thing)];
   const effects = all.slice(0, LISTED_MAX);
   view.related = [...chain, ...effects];
   details.replaceChildren(...described(thing));
-  if (chain.length || origin) details.append(make("h3", {}, "because of"), ...chain.map(row), note(origin));
-  if (effects.length) details.append(make("h3", {}, thing.kind === "message" ? "led to" : "sent meanwhile"), ...effects.map(row));
+  if (chain.length || origin) details.append(make("h3", {}, "caused by"), ...chain.map(row), note(origin));
+  if (effects.length) details.append(make("h3", {}, thing.kind === "message" ? "led to" : "sent during this operation"), ...effects.map(row));
   if (all.length > effects.length) details.append(note(`and ${all.length - effects.length} more`));
 }
 
-/** `null` is nothing; `undefined` leaves the choice as it is. */
+/** Selects an item. `null` clears the selection; `undefined` keeps it. */
 function choose(thing = view.chosen) {
   [view.chosen, view.pointed] = [thing, null];
   fillDetails(thing);
@@ -143,7 +143,7 @@ function choose(thing = view.chosen) {
   show(away ? thing.at - span() / 2 : view.from, span());
 }
 
-/** To the next or the last of these, from what is chosen. */
+/** Selects the next (`by` = 1) or previous (`by` = -1) item in `among`, relative to the selection. */
 function step(among, by) {
   const [at, place] = [among.indexOf(view.chosen), view.chosen?.place];
   if (at >= 0) return choose(among[at + by]);
@@ -206,7 +206,7 @@ function hover(event) {
   tip.style.top = `${Math.min(event.clientY + 18, innerHeight - tip.offsetHeight - 8)}px`;
 }
 
-/** Tells a click from a drag, which hears where on the axis it began and is, and what was shown then. */
+/** Distinguishes clicks from drags. `drag` receives the start and current axis positions, and the initial `view.from`. */
 function listen(canvas, click, drag) {
   let held = null;
   canvas.addEventListener("pointerdown", (event) => {
@@ -234,10 +234,10 @@ function legend() {
   const entry = ([look, colour, text]) => make("span", {}, make("i", { class: look, style: `color: var(--${colour})` }), text);
   return make("div", { class: "legend soft" }, ...[
     ...(run.hasRoles ? [["band", "leader", "leader"], ["band", "candidate", "candidate"]] : []), ["band", "down", "down"],
-    ["thin", "warn", "paused, stalled, held up"], ["thin", "soft", "sync"], ["thin", "ink", "work"],
-    ["dot", "ink", "event"], ["cross", "bad", "lost"],
-    ["op", "good", "operation ok"], ["op", "bad", "failed"], ["op", "warn", "unknown"], ["op", "soft", "open"],
-    ...(run.suspects.length ? [["op", "accent", "shows the violation"]] : []),
+    ["thin", "warn", "paused, stalled, delayed"], ["thin", "soft", "fsync"], ["thin", "ink", "CPU work"],
+    ["dot", "ink", "event"], ["cross", "bad", "lost message"],
+    ["op", "good", "operation ok"], ["op", "bad", "failed"], ["op", "warn", "unknown"], ["op", "soft", "pending"],
+    ...(run.suspects.length ? [["op", "accent", "involved in the violation"]] : []),
   ].map(entry));
 }
 
@@ -245,7 +245,7 @@ function build() {
   const button = (text, name, click) => make("button", { title: name, "aria-label": name, click }, text);
   const bar = make("div", { class: "bar" },
     button("+", "Zoom in", () => zoom(0.5)), button("−", "Zoom out", () => zoom(2)),
-    button("Fit", "Fit the choice and its causes", fitChoice), button("All", "All of the run", showAll), filter, stretch);
+    button("Fit", "Zoom to the selection and its causes", fitChoice), button("All", "Show the whole run", showAll), filter, stretch);
   const stage = make("div", { class: "stage", style: `min-height: ${lanes.heightMin}px` }, lanes.canvas);
   const leftOut = make("p", { id: "left-out", class: "warn" }, run.leftOut());
   document.getElementById("picture").append(
@@ -253,7 +253,7 @@ function build() {
     make("aside", {}, make("div", { class: "bar" }, heading, search), list, details), tip);
 }
 
-/** What the address says, or else the story, with the line chosen that broke a claim. */
+/** Restores the view from the URL fragment. Without one, shows the timeline and selects the violating event. */
 function open() {
   const [, from, to, place] = /^#(\d+),(\d+),(\d*)$/.exec(location.hash) ?? [];
   const broke = run.violations[0];
@@ -280,19 +280,19 @@ new ResizeObserver(redraw).observe(lanes.canvas);
 addEventListener("scheme", recolour);
 addEventListener("hashchange", open);
 addKeys([
-  ["+ -", "zoom in, out; or the wheel, or drag over the strip", ["+", "=", "-"], (e) => zoom(e.key === "-" ? 2 : 0.5)],
-  ["← →", "earlier, later; or drag", ["ArrowLeft", "ArrowRight"], (e) => pan(e.key === "ArrowLeft" ? -0.2 : 0.2)],
-  ["0", "the whole run", ["0"], showAll],
-  ["f", "fit the choice and its causes; or a double click", ["f"], fitChoice],
-  ["j k", "next, previous line of the story, or of what was found", ["j", "k"], (e) => step(listed(), e.key === "j" ? 1 : -1)],
-  ["h l", "previous, next on this lane", ["h", "l"], (e) => step(onLane(view.chosen?.host ?? 0), e.key === "l" ? 1 : -1)],
-  ["J K", "the lane below, above", ["J", "K"], (e) => changeLane(e.key === "J" ? 1 : -1)],
-  ["c", "the message that caused it", ["c"], () => view.chosen && choose(run.causes(view.chosen).chain[0])],
-  ["e", "what it led to", ["e"], followEffect],
-  ["v", "the violated claim", ["v"], () => choose(run.violations[0])],
-  ["m", "which messages are drawn", ["m"], nextFilter],
-  ["/", "search; Enter goes to the first that is found", ["/"], () => search.focus()],
-  ["Esc", "end the search, or choose nothing", ["Escape"], clear],
+  ["+ -", "zoom in, out (or scroll, or drag across the overview strip)", ["+", "=", "-"], (e) => zoom(e.key === "-" ? 2 : 0.5)],
+  ["← →", "pan earlier, later (or drag)", ["ArrowLeft", "ArrowRight"], (e) => pan(e.key === "ArrowLeft" ? -0.2 : 0.2)],
+  ["0", "show the whole run", ["0"], showAll],
+  ["f", "zoom to the selection and its causes (or double-click)", ["f"], fitChoice],
+  ["j k", "select the next, previous timeline event or search result", ["j", "k"], (e) => step(listed(), e.key === "j" ? 1 : -1)],
+  ["h l", "select the previous, next item on this host", ["h", "l"], (e) => step(onLane(view.chosen?.host ?? 0), e.key === "l" ? 1 : -1)],
+  ["J K", "move to the host below, above", ["J", "K"], (e) => changeLane(e.key === "J" ? 1 : -1)],
+  ["c", "go to the message that caused the selection", ["c"], () => view.chosen && choose(run.causes(view.chosen).chain[0])],
+  ["e", "go to the selection's effect", ["e"], followEffect],
+  ["v", "go to the violation", ["v"], () => choose(run.violations[0])],
+  ["m", "switch the message filter", ["m"], nextFilter],
+  ["/", "search (Enter selects the first result)", ["/"], () => search.focus()],
+  ["Esc", "clear the search or the selection", ["Escape"], clear],
 ]);
 fillList();
 recolour();

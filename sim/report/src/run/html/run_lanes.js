@@ -1,22 +1,22 @@
-// The picture of a run, on two canvases: the whole run as a strip, and a stretch of it as lanes. It draws
-// what it is told to and says what lies under a point; it hears no input. Found as `sheet.lanes`.
+// Draws a run on two canvases, as `sheet.lanes`: an overview strip of the whole run, and one lane per host
+// for the visible range. It also does hit testing. Input is handled in run.js.
 const { make, run } = window.sheet;
 const { hosts, nodes, things } = run;
 
-// In pixels.
+// Layout sizes, in pixels.
 const [LEFT, RIGHT, AXIS, FAULT_ROW, STRIP, BAND] = [44, 12, 40, 19, 34, 18];
 const FAULT_ROWS_MAX = 6;
 const COLOURS = "raised sunk ink soft line accent good warn bad leader candidate follower down fault".split(" ");
 
-const canvas = make("canvas", { id: "lanes", tabindex: 0, role: "application", "aria-label": "Lanes of the hosts; ? lists the keys" });
-const strip = make("canvas", { id: "strip", role: "img", "aria-label": "The whole run" });
+const canvas = make("canvas", { id: "lanes", tabindex: 0, role: "application", "aria-label": "One lane per host; press ? for keyboard shortcuts" });
+const strip = make("canvas", { id: "strip", role: "img", "aria-label": "Overview of the whole run" });
 const byKind = Object.groupBy(things, (thing) => thing.kind);
 const colours = {};
 
-// Of the drawing that is being made, or was made last.
+// The state of the current or most recent drawing.
 let pen, width, height, view, lanes, shapes;
 
-// Faults that overlap stand in rows of their own.
+// Overlapping faults go in separate rows.
 const faultRows = [];
 for (const fault of run.faults) {
   const free = faultRows.findIndex((until) => until < fault.at);
@@ -61,7 +61,7 @@ function line(x1, y1, x2, y2) {
   pen.stroke();
 }
 
-/** The first of these texts that fits. */
+/** Draws the first of `texts` that fits in `room` pixels. */
 function label(texts, left, y, room, colour = "ink") {
   const text = room > 6 && texts.find((text) => pen.measureText(text).width <= room);
   if (!text) return;
@@ -69,7 +69,7 @@ function label(texts, left, y, room, colour = "ink") {
   pen.fillText(text, left, y);
 }
 
-/** Text on a ground of its own, which stays within the picture. */
+/** Draws text on a filled background, shifted if necessary to stay inside the canvas. */
 function tag(text, wanted, y, ground, colour) {
   const wide = pen.measureText(text).width + 10;
   const left = Math.max(LEFT, Math.min(wanted, width - wide));
@@ -79,7 +79,7 @@ function tag(text, wanted, y, ground, colour) {
   return { x1: left, x2: left + wide, y1: y - 8, y2: y + 8 };
 }
 
-/** A thing that lasts. */
+/** Draws an item that has a duration as a bar. Returns the bar's left edge and width. */
 function bar(thing, top, tall, colour, alpha) {
   const left = within(x(thing.at));
   const wide = Math.max(1.5, within(x(thing.until)) - left - 1);
@@ -162,10 +162,10 @@ function drawHosts() {
   const named = [];
   for (const busy of [...visible("sync"), ...visible("work")].sort((a, b) => a.at - b.at)) {
     const [below, colour] = busy.kind === "sync" ? [2, "soft"] : [6, "ink"];
-    const cut = busy.end === "cut off";
+    const cut = busy.end === "interrupted";
     if (busy.host >= nodes) continue;
     const [left, wide] = bar(busy, lanes[busy.host] + BAND / 2 + below, 3, cut ? "bad" : colour, cut ? 1 : 0.6);
-    // One name at a time: those of other threads would stand on it. What blocks has a name itself.
+    // Skip labels that would overlap the previous one. Blocked spans are labelled by the work that blocks them.
     if (wide < (cut ? 10 : 50) || busy.text.startsWith("blocked") || left < named[busy.host]) continue;
     label([busy.text], left, lanes[busy.host] + BAND / 2 + 16, cut ? width : wide, cut ? "bad" : "soft");
     named[busy.host] = left + pen.measureText(busy.text).width;
@@ -177,7 +177,7 @@ function drawHosts() {
   }
 }
 
-/** From the edge of one lane to that of the other; one that never arrived is a stub. */
+/** Returns a message's line from the sender's lane to the receiver's, or a short stub if it never arrived. */
 function way(thing) {
   const down = thing.to > thing.host ? 1 : -1;
   const edge = (host) => (host < nodes ? BAND / 2 : 0) * down;
@@ -199,7 +199,7 @@ function arrow({ thing, x1, y1, x2, y2 }, head) {
 
 function drawMessages() {
   const shown = visible("message").filter(view.shows);
-  // The more there are, the fainter is each, and of those on one pixel one is drawn.
+  // Messages get fainter as their number grows. Only one is drawn per pixel.
   const faint = Math.max(0.07, Math.min(0.6, 5 / Math.sqrt(shown.length)));
   const drawn = new Set();
   for (const thing of shown) {
@@ -223,7 +223,7 @@ const eventY = (thing) => lanes[thing.host] - (thing.host < nodes ? BAND / 2 : 0
 
 function drawEvents() {
   const all = visible("event");
-  // Small ones come out when there is room for them.
+  // Minor events appear only when there is room for them.
   const least = [0, 1].find((weight) => all.filter((e) => e.weight >= weight).length < width / 2) ?? run.STORY;
   const shown = all.filter((e) => e.weight >= least && !e.told).concat(all.filter((e) => e.told));
   for (const thing of shown) {
@@ -249,7 +249,7 @@ function drawViolations() {
   }
 }
 
-/** What is chosen, what it is related to, and what is pointed at. */
+/** Highlights the selection, its causes and effects, and the hovered item. */
 function drawChoice() {
   const tags = [];
   for (const thing of [view.chosen, view.pointed, ...view.related].filter((t) => t && inView(t))) {
@@ -259,7 +259,7 @@ function drawChoice() {
       const shape = { ...way(thing), behind: -1 };
       arrow(shape, true);
       shapes.push(shape);
-      // Just before its head, where no lane is.
+      // Put the label just before the arrowhead, where it covers no lane.
       const back = Math.min(0.5, 20 / Math.abs(shape.y2 - shape.y1));
       const [at, y] = [shape.x2 + back * (shape.x1 - shape.x2), shape.y2 + back * (shape.y1 - shape.y2)];
       tags.push([thing.word, at - pen.measureText(thing.word).width - 18, y]);
@@ -301,7 +301,7 @@ function drawStrip(shown) {
   pen.strokeRect(...frame);
 }
 
-/** Draws `{from, to, chosen, pointed, related, found, shows}`; the last says which messages. */
+/** Draws the view `{from, to, chosen, pointed, related, found, shows}`. `shows` is the message filter. */
 function draw(shown) {
   drawStrip(shown);
   begin(canvas, shown);
@@ -314,12 +314,12 @@ function distance({ thing, x1, y1, x2, y2 }, px, py) {
   if (thing.kind !== "message") return Math.hypot(Math.max(x1 - px, 0, px - x2), Math.max(y1 - py, 0, py - y2));
   const [dx, dy] = [x2 - x1, y2 - y1];
   const along = Math.max(0, Math.min(1, ((px - x1) * dx + (py - y1) * dy) / (dx * dx + dy * dy || 1)));
-  // Messages pass behind the lanes of others.
+  // Messages pass behind the lanes, so they cannot be hit there.
   const hidden = lanes.some((y, host) => host < nodes && Math.abs(y - py) < BAND / 2);
   return hidden ? Infinity : Math.hypot(x1 + along * dx - px, y1 + along * dy - py);
 }
 
-/** What lies at a point of the lanes, or near it; small things go before large ones. */
+/** Returns the item at or near a point of the lanes. Small items take precedence over large ones. */
 function thingAt(px, py) {
   let [best, least] = [null, 7];
   for (const shape of shapes ?? []) {
@@ -331,6 +331,6 @@ function thingAt(px, py) {
 
 window.sheet.lanes = {
   canvas, strip, heightMin, draw, readColours, thingAt,
-  /** How far along the axis a pixel is: from 0 to 1. */
+  /** Converts a pixel offset to a position on the time axis, from 0 to 1. */
   share: (px) => (px - LEFT) / (canvas.clientWidth - LEFT - RIGHT),
 };

@@ -1,10 +1,10 @@
-// A run as the page knows it: things in the order of time, and what led to what. Each thing has a `kind`, a
-// `text`, and `at` and `until` in nanoseconds; most have a `host`. Nothing here draws. Found as `sheet.run`.
+// The data model of a run, as `sheet.run`: its items (`things`) in time order, and their causes and effects.
+// Each item has a `kind`, a `text`, and `at` and `until` in nanoseconds; most have a `host`.
 const outline = window.sheet.data("run");
 const { hosts, nodes, words, reels } = window.sheet.data("film");
 
 const TIMER = -1;
-/** The weight of an event that a story may tell. */
+/** The weight of events that are notable enough for the timeline. */
 const STORY = 2;
 const CAUSES_MAX = 8;
 
@@ -34,10 +34,10 @@ function read([kind, at, host, thread, cause, ...rest]) {
 
 const things = Object.values(reels).flatMap((reel) => reel.rows.map(read));
 
-/** Programs report no role: a host of theirs is only up or down. */
+/** External programs report no roles: their hosts are only up or down. */
 const hasRoles = things.some((thing) => thing.kind === "role" && !/^(up$|down)/.test(thing.text));
 
-/** A line of the story is an event of the film, or takes the place of one that was left out. */
+/** The timeline. Each entry is a recorded event, or is added as a new item if that event was trimmed. */
 const story = outline.story.map((line) => {
   const host = line.source === "phase" ? undefined : hosts.indexOf(line.host);
   const same = (t) => t.at === line.at && t.host === host && t.source && t.text === line.text && !t.told;
@@ -48,10 +48,10 @@ const story = outline.story.map((line) => {
 
 const faults = outline.faults.map((f) => ({ ...f, kind: "fault", text: `${f.word} ${f.hosts.join(",")}` }));
 const violations = outline.violations.map((v) => ({ ...v, kind: "violation", until: v.at, text: `${v.word} violated` }));
-/** The client operations behind the violation, as bars that are always drawn. */
+/** The client operations involved in the violation. Their bars are always drawn. */
 const suspects = outline.operations.map((op) => ({
   kind: "operation", host: hosts.indexOf(op.host), at: op.invoked_ns, until: op.completed_ns ?? outline.end,
-  text: op.text, end: op.blamed ? "impossible" : "involved", about: op.blamed ? "No order of the operations explains it." : "",
+  text: op.text, end: op.blamed ? "impossible" : "involved", about: op.blamed ? "No valid order of the operations gives this result." : "",
 }));
 const byTime = (a, b) => a.at - b.at;
 things.push(...faults, ...violations, ...suspects);
@@ -65,25 +65,25 @@ things.forEach((thing, place) => {
   if (thing.kind === "message") frames.set(thing.frame, thing);
 });
 
-/** The messages that led to a thing, the latest first, and how the chain begins. */
+/** Returns the chain of messages that led to an item, latest first, and a description of its origin. */
 function causes(thing) {
   const chain = [];
   let last = thing;
-  // A client asks again when it has its answer, which would lead back through all that it ever did.
+  // Stop at a client: each request follows the previous response, so the chain would cover its whole history.
   const asks = () => chain.length > 0 && last.host >= nodes;
   while (frames.has(last.cause) && chain.length < CAUSES_MAX && !asks()) chain.push((last = frames.get(last.cause)));
-  if (last.cause === TIMER) return { chain, origin: `a timer of ${hosts[last.host]}` };
-  return { chain, origin: last.cause > 0 && !frames.has(last.cause) ? "a message that is left out" : "" };
+  if (last.cause === TIMER) return { chain, origin: `a timer on ${hosts[last.host]}` };
+  return { chain, origin: last.cause > 0 && !frames.has(last.cause) ? "a message that is omitted from this report" : "" };
 }
 
-/** What a message set going; of an operation, what its client sent meanwhile. */
+/** Returns the items that a message caused, or the messages that a client sent during an operation. */
 function effects(thing) {
   if (thing.kind === "message") return things.filter((t) => t.cause === thing.frame && t.kind !== "role");
   if (thing.kind !== "operation") return [];
   return things.filter((t) => t.kind === "message" && t.host === thing.host && t.at >= thing.at && t.at < thing.until);
 }
 
-/** The things that have all these words. */
+/** Returns the items that contain every word of the query. */
 function search(typed) {
   const wanted = typed.toLowerCase().split(/\s+/);
   return things.filter((t) => {
@@ -92,7 +92,7 @@ function search(typed) {
   });
 }
 
-const grouped = (n) => String(n).replace(/\B(?=(\d{3})+$)/g, " ");
+const grouped = (n) => String(n).replace(/\B(?=(\d{3})+$)/g, ",");
 const instant = (ns) => (Math.floor(ns / 1e3) / 1e6).toFixed(6).replace(/\d{3}$/, " $&");
 
 function duration(ns) {
@@ -100,30 +100,30 @@ function duration(ns) {
   return `${Number((ns / size).toPrecision(4))} ${unit}`;
 }
 
-/** What there is to say of a thing besides its text, a line each. */
+/** Returns an item's details, one string per line. */
 function facts(t) {
   const lasts = t.kind !== "message" && t.until > t.at ? ` for ${duration(t.until - t.at)}` : "";
   const lines = [`${t.source ?? t.kind} at ${instant(t.at)} s${lasts}${t.thread ? `, thread ${t.thread}` : ""}`];
   if (t.kind === "message") {
-    const way = t.arrived === null ? "" : `, ${duration(t.arrived - t.at)} under way`;
+    const way = t.arrived === null ? "" : `, ${duration(t.arrived - t.at)} in flight`;
     const read = t.read === null ? "" : `, read ${duration(t.read - t.arrived)} later`;
     lines.push(`${grouped(t.bytes)} bytes${way}${read}`);
-    if (t.read === null) lines.push(t.lost ? `lost: ${t.lost}` : "not read when the run ended");
+    if (t.read === null) lines.push(t.lost ? `lost: ${t.lost}` : "not read before the run ended");
   }
-  return [...lines, t.about, t.claim && `The claim: ${t.claim}`].filter(Boolean);
+  return [...lines, t.about, t.claim && `Property: ${t.claim}`].filter(Boolean);
 }
 
-const NOUNS = { detail: "messages and small events", operations: "operations", story: "notable events", roles: "roles" };
+const NOUNS = { detail: "messages and minor events", operations: "operations", story: "notable events", roles: "role changes" };
 
-/** What the page does not have, in a sentence; empty if it has all. */
+/** Describes the data that was omitted from the report. Empty if the report is complete. */
 function leftOut() {
   const of = (missing, kept, noun) => (missing ? [`${grouped(missing)} of ${grouped(missing + kept)} ${noun}`] : []);
   const missing = (reel) => reel.gaps.reduce((sum, gap) => sum + gap[2], 0);
   const parts = Object.entries(NOUNS).flatMap(([name, noun]) => of(missing(reels[name]), reels[name].rows.length, noun));
   parts.push(...of(outline.faults_left_out, faults.length, "faults"));
   if (!parts.length) return "";
-  return `Left out to stay below 2 MB (hatched): ${parts.join(", ")}. What is nearest to violations, faults `
-    + "and elections is kept. A trace written with --perfetto has everything.";
+  return `Omitted to keep this file below 2 MB (hatched areas): ${parts.join(", ")}. Data near violations, faults `
+    + "and elections is kept. Use --perfetto for a complete trace.";
 }
 
 window.sheet.run = {

@@ -1,6 +1,7 @@
-//! The parts of a run's report that show its evidence: how much a pass has checked, why a run is `vacuous` or
-//! `unknown`, and, for a violation, the client operations behind it and the hosts' last output.
-//! The text comes from [`kernel::evidence`] and from the trace; nothing is judged here.
+//! The parts of a run's report that show its evidence: how much a passing run checked, why a run is
+//! `vacuous` or `unknown`, and, for a violation, the client operations involved and the hosts' last
+//! output. The text comes from [`kernel::evidence`] and from the trace; this module only formats
+//! it.
 
 use std::collections::BTreeSet;
 
@@ -14,13 +15,14 @@ use crate::text::{clipped, counted, seconds};
 
 /// The width at which sentences wrap.
 const WIDTH: usize = 100;
-/// How many lines of output are quoted over all hosts, and at least for each.
+/// The number of output lines to quote, divided among the hosts. Each host gets at least
+/// `OUTPUT_LINES_MIN`.
 const OUTPUT_LINES: usize = 12;
 const OUTPUT_LINES_MIN: usize = 3;
 const OUTPUT_CHARS_MAX: usize = 200;
 
-/// What a verdict without a failure rests on: how much was checked, by how many checks, under how many
-/// faults that had an effect. Then, whatever the verdict, what was excused.
+/// Renders what a run that did not fail has tested: the operations checked, the faults that had an
+/// effect, and the checks that held. For any verdict, also lists the excused violations.
 pub fn ground(outcome: &Outcome, evidence: &Evidence, paint: Paint) -> String {
     let excuses = outcome.excused.iter().map(|excuse| format!("{}: {}", excuse.check, excuse.text));
     let excused: String = excuses.map(|text| wrapped(&text, 2, WIDTH)).collect();
@@ -56,7 +58,8 @@ fn faults(outcome: &Outcome, paint: Paint) -> String {
     }
 }
 
-/// Why the run is `vacuous` or `unknown`. A failed run only mentions a mistake in the test.
+/// Renders why the run is `vacuous` or `unknown`. For other verdicts, renders only a mistake in the
+/// test, if there is one.
 pub fn doubts(outcome: &Outcome, evidence: &Evidence) -> String {
     let verdict = outcome.verdict;
     if matches!(verdict, Verdict::Vacuous | Verdict::Unknown) {
@@ -65,7 +68,7 @@ pub fn doubts(outcome: &Outcome, evidence: &Evidence) -> String {
     evidence.mistake.iter().map(|mistake| quoting("note", &mistake.text)).collect()
 }
 
-/// The client operations behind the violation.
+/// Renders the client operations involved in the violation.
 pub fn operations(evidence: &Evidence) -> Option<String> {
     let cells = |operation: &Operation| {
         let completed = operation.completed_ns.map_or("never".to_string(), seconds);
@@ -77,7 +80,7 @@ pub fn operations(evidence: &Evidence) -> Option<String> {
     (rows.len() > 1).then(|| table(rows, 2, None))
 }
 
-/// The last lines that the servers, and the clients involved, printed before the violation.
+/// Renders the last lines that the servers, and the clients involved, printed before the violation.
 pub fn last_output(outcome: &Outcome, violation: &Violation) -> Option<String> {
     let is_involved =
         |line: &Line| line.host.starts_with('n') || violation.hosts.contains(&line.host);
@@ -98,7 +101,8 @@ pub fn last_output(outcome: &Outcome, violation: &Violation) -> Option<String> {
     Some(text)
 }
 
-/// A labelled sentence. Further lines of the text quote a program's output, and are not wrapped.
+/// Renders `label: text`. The first line is wrapped; any further lines are a program's output, and
+/// are only indented.
 pub fn quoting(label: &str, text: &str) -> String {
     let mut lines = text.lines();
     let sentence = wrapped(&format!("{label}: {}", lines.next().unwrap_or_default()), 2, WIDTH);

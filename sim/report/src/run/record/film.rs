@@ -1,8 +1,9 @@
-//! What the page of a run is drawn from. Four reels are thinned out each by itself, so that a million
-//! messages do not push out the ten changes of role between them. Marks are violations, faults, phases, and
-//! elections after there had been a leader.
+//! The data behind the diagram in a run's HTML report. Rows are stored in four buffers that are
+//! trimmed independently, so a million messages cannot evict ten role changes. Trimming keeps the
+//! rows nearest to violations, faults, phase changes and re-elections.
 //!
-//! Rows are arrays, and words that repeat are numbers into one list; `html/run_model.js` reads them.
+//! In the embedded JSON, rows are arrays and repeated strings are indexes into one table.
+//! `html/run_model.js` decodes them.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +18,9 @@ use super::spans::{Kind, Span};
 use crate::html::embedded;
 use crate::text::{clipped, legible};
 
-/// Of a text in a row.
+/// The maximum length of a row's text.
 const CHARS_MAX: usize = 300;
-/// For the list of words, and the gaps.
+/// Space reserved for the string table and the lists of gaps.
 const SPARE_BYTES: usize = 30_000;
 
 struct Message {
@@ -45,7 +46,7 @@ struct Row {
     what: What,
 }
 
-/// A film as a page embeds it.
+/// A recording in the form that the HTML report embeds.
 #[derive(Serialize)]
 pub struct FilmData<'a> {
     #[serde(flatten)]
@@ -67,24 +68,26 @@ struct ReelData<'a> {
     gaps: Vec<Gap>,
 }
 
-/// An index into [`FilmData::words`].
+/// An index into the string table, [`RecordingData::words`].
 type Word = usize;
 
-/// A row as an array. It starts with the kind, the time, the host, the thread and the cause (a frame, -1 for a
-/// timer, 0 for neither). Later times are relative to the first; -1 is never.
+/// A row, serialised as an array. Every row starts with its kind, time, host, thread and cause (a
+/// message id, -1 for a timer, 0 for neither). Later times are relative to the row's time; -1 means
+/// never.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum RowData<'a> {
-    /// Then the source, the event's name, its text and its weight.
+    /// The common fields, followed by the event's source, name, text and weight.
     Event(Word, Time, usize, Word, i64, Word, Word, &'a str, u8),
-    /// Then the frame, the receiver, the class, the bytes, when it arrived, when it was read, why it was lost,
-    /// and what else happened to it.
+    /// The common fields, followed by the message's id, receiver, class, size, arrival time, read
+    /// time, reason for loss, and whether it was delayed or corrupted.
     Message(Word, Time, usize, Word, i64, u64, usize, Word, u64, i64, i64, Word, Word),
-    /// Then the duration, the name, and how it ended.
+    /// The common fields, followed by the span's duration, name and outcome.
     Span(Word, Time, usize, Word, i64, Time, &'a str, Word),
 }
 
-/// A run, or the parts of it that matter most.
+/// The events, messages and spans of a run, limited to the most relevant ones if there are too
+/// many.
 #[derive(Default)]
 pub struct Film {
     hosts: Vec<String>,
@@ -93,9 +96,10 @@ pub struct Film {
     story: Reel<Row>,
     operations: Reel<Row>,
     detail: Reel<Row>,
-    /// Places in `detail` of frames that are neither read nor lost.
+    /// The sequence numbers in `detail` of messages that are neither read nor lost yet, by message
+    /// id.
     under_way: BTreeMap<u64, u64>,
-    /// Somebody has led since the last election that was marked.
+    /// Whether there has been a leader since the last marked election.
     led: bool,
 }
 
@@ -130,7 +134,8 @@ impl Film {
         self.led |= role == Some('L');
         let election = role == Some('C') && std::mem::take(&mut self.led);
         if source == "phase" {
-            // What has not come about is a violation at the end of a phase. After a blackout all runs elect.
+            // Liveness violations are reported when a phase ends. Every run elects a leader after
+            // the final power loss, so that election is not marked.
             self.mark(at_ns, Mark::Faint);
             self.led &= word != "blackout";
         } else if election || (source, word) == ("fault", "fault") {
@@ -145,7 +150,7 @@ impl Film {
         reel.push(at_ns, Row { at_ns, by, what });
     }
 
-    /// What an event says, as a page has it.
+    /// Truncates and formats an event's text for the HTML report.
     pub fn text(source: &str, said: &str) -> String {
         let said = clipped(said, CHARS_MAX);
         if source == "fault" { legible(&said) } else { said }
@@ -159,8 +164,8 @@ impl Film {
         let row = place.and_then(|place| self.detail.get_mut(place));
         let Some(Row { what: What::Message(message), .. }) = row else { return };
         match step {
-            Step::Held => message.trouble = "held up",
-            Step::Damaged => message.trouble = "damaged",
+            Step::Held => message.trouble = "delayed",
+            Step::Damaged => message.trouble = "corrupted",
             Step::Arrived => message.arrived_ns = Some(at_ns),
             Step::Read(_) => message.read_ns = Some(at_ns),
             Step::Lost(why) => message.lost = why,
@@ -178,7 +183,8 @@ impl Film {
         reel.push(to_ns, Row { at_ns: from_ns, by, what });
     }
 
-    /// Each with its name, and which part it may take of the room that those before it have left.
+    /// Returns the buffers as (JSON name, divisor, buffer). Each may use 1/divisor of the space
+    /// that the earlier ones leave.
     fn reels(&mut self) -> [(&'static str, usize, &mut Reel<Row>); 4] {
         [
             ("roles", 8, &mut self.roles),
@@ -192,7 +198,8 @@ impl Film {
         self.reels().into_iter().for_each(|(.., reel)| reel.mark(at_ns, mark));
     }
 
-    /// As data that takes no more than so many bytes of a page.
+    /// Trims the recording so that its JSON takes at most `free_bytes`, and returns it for
+    /// embedding.
     pub fn cut(&mut self, room_bytes: usize, violations: &[Violation]) -> FilmData<'_> {
         violations.iter().for_each(|violation| self.mark(violation.at_ns, Mark::Main));
         let cluster = Cluster { hosts: self.hosts.clone(), nodes: self.nodes };
@@ -211,7 +218,7 @@ impl Film {
 }
 
 impl Row {
-    /// The row as it is embedded. Its new strings are appended to `words`.
+    /// Converts the row to its embedded form. New strings are appended to the string table `words`.
     fn data(&self, words: &mut Vec<&'static str>) -> RowData<'_> {
         let mut number = |word: &'static str| {
             words.iter().position(|known| *known == word).unwrap_or_else(|| {

@@ -1,12 +1,17 @@
-//! What clients asked and were told of keys, as Jepsen writes a history of independent registers: a map of
-//! EDN for each event. This file covers the clients of built-in nodes; the history of clients that talk to
-//! programs comes with a run's evidence.
+//! Records client operations on keys as a Jepsen history of independent registers, with one EDN map
+//! per event. This module covers the clients of built-in nodes; for clients of external programs,
+//! the history is part of the run's evidence.
 //!
-//! A value is the number by which its client knows it, and `nil` is no value. A range is a read of each key
-//! that it told of, and what is read back after the blackout a read that began with it. A compare-and-set
-//! expects a version here; it is written with the value that this version was, or as a write if nobody told.
-//! A process has one operation at a time and none after `:info`, so a client may be several. Faults are the
-//! nemesis. Left out: records of brokers; changes of members.
+//! - A value is the number that its client gave it; `nil` means absent.
+//! - A range read becomes one read per key returned.
+//! - A read-back becomes a read that was invoked at the final power loss.
+//! - A compare-and-set expects a version. It is written with that version's value, or as a plain
+//!   write if the value was never observed.
+//! - A Jepsen process has one operation at a time and none after `:info`, so one client may become
+//!   several processes.
+//! - Faults become `:nemesis` operations.
+//!
+//! Not recorded: broker records and membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +20,7 @@ use kernel::event::{ClientEvent, KernelEvent, OpEnd};
 use kernel::json;
 use kernel::observe::Seen;
 
-/// The how manieth event, and when.
+/// An event's sequence number and virtual time.
 type Moment = (u64, Time);
 
 /// An operation on one key.
@@ -24,28 +29,30 @@ struct Op {
     client: u64,
     kind: &'static str,
     key: String,
-    /// What is written, or was found.
+    /// The value that was written or read.
     value: Option<u64>,
     expects: Option<u64>,
     call: Moment,
     end: Option<(Moment, OpEnd)>,
 }
 
-/// The history so far.
+/// Collects the client operations and faults of a run.
 #[derive(Default)]
 pub struct History {
     now: Moment,
     dark: Moment,
-    /// By client and number, with the reads that they have become.
+    /// Pending operations by (client, operation number), each with the reads that it has produced
+    /// so far.
     open: BTreeMap<(u64, u64), (Op, Vec<Op>)>,
     done: Vec<Op>,
-    /// Which value each version of a key is.
+    /// The value of each (key, version).
     versions: BTreeMap<(String, u64), u64>,
     faults: Vec<(Moment, String)>,
 }
 
 impl History {
-    /// Takes in what concerns it.
+    /// Records client operations, faults and the start of the final fault. Other events are
+    /// ignored.
     pub fn see(&mut self, at_ns: Time, seen: &Seen<'_>) {
         let Seen::Event { event, .. } = seen else { return };
         self.now = (self.now.0 + 1, at_ns);
@@ -106,7 +113,7 @@ impl History {
         Op { client, kind: "get", key: key.to_string(), value, expects: None, call, end: None }
     }
 
-    /// The function of an operation, and its value at the call and at the end.
+    /// Returns an operation's Jepsen `:f`, and its `:value` at invocation and at completion.
     fn said(&self, op: &Op) -> (&'static str, [String; 2]) {
         let edn =
             |value: Option<u64>| value.map_or("nil".to_string(), |n| n.cast_signed().to_string());
@@ -123,7 +130,7 @@ impl History {
         (f, values.map(|value| format!("[{} {value}]", json::to_string(&op.key))))
     }
 
-    /// The whole history; `None` if nobody asked anything of a key.
+    /// Renders the history as EDN, or returns `None` if no client accessed a key.
     pub fn edn(mut self) -> Option<String> {
         self.done.extend(
             std::mem::take(&mut self.open).into_values().map(|(op, _)| op).filter(is_write),
@@ -133,7 +140,7 @@ impl History {
         let both = |(i, op): (usize, &Op)| [(op.call, false, i), (end(op).0, true, i)];
         let mut events: Vec<_> = self.done.iter().enumerate().flat_map(both).collect();
         events.sort_unstable();
-        // Of each client the processes that have nothing to do, and how many it has had.
+        // For each client: its idle processes, and how many processes it has used.
         let mut idle: BTreeMap<u64, (BTreeSet<u64>, u64)> = BTreeMap::new();
         let mut processes = vec![0; self.done.len()];
         let mut lines = std::mem::take(&mut self.faults);

@@ -1,11 +1,11 @@
-//! A run in the JSON trace event format, which Perfetto reads. A host is a process; its threads are tracks
-//! with their events and their work, beside tracks for its role, its syncs and its operations. A message is a
-//! flow from the thread that sent it to the thread that read it. Phases, faults and violations are a process
-//! of their own.
+//! Writes a run in the JSON trace event format, which Perfetto reads. Each host is a process, with
+//! a track per thread and tracks for its role, fsyncs and operations. A message is a flow from the
+//! sending thread to the reading thread. Phases, faults and violations belong to a separate
+//! process.
 //!
-//! Nothing is left out, and nothing is kept but frames under way: events are written as they come, one a
-//! line, which the format allows in any order. Each is written whole, and the closing bracket is optional: so
-//! the file of a run that was interrupted can be read.
+//! The trace is complete, yet only in-flight messages are held in memory: events are streamed one
+//! per line, and the format allows any order. Each event is written whole and the closing bracket
+//! is optional, so the trace of an interrupted run is readable.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,10 +22,10 @@ use super::spans::{Kind, Span, faults};
 use crate::run::page::fired;
 use kernel::error::Error;
 
-/// The process of what belongs to no host; those of hosts follow it.
+/// The pid of the pseudo-process for phases, faults and violations. Hosts have the following pids.
 const STORM: usize = 1;
 
-/// A process and the name of a track in it.
+/// A pid, and the name of a track in that process.
 type Track = (usize, &'static str);
 
 fn pid(host: usize) -> usize {
@@ -33,7 +33,7 @@ fn pid(host: usize) -> usize {
 }
 
 fn track(by: Actor) -> Track {
-    (pid(by.host), by.thread.unwrap_or("machine"))
+    (pid(by.host), by.thread.unwrap_or("host"))
 }
 
 fn micros(ns: Time) -> f64 {
@@ -58,7 +58,7 @@ struct TraceEvent<'a> {
     bind_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cat: Option<&'a str>,
-    /// In microseconds.
+    /// The duration, in microseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     dur: Option<f64>,
     #[serde(skip_serializing_if = "Not::not")]
@@ -74,7 +74,7 @@ struct TraceEvent<'a> {
     pid: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     tid: Option<usize>,
-    /// In microseconds.
+    /// The start time, in microseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     ts: Option<f64>,
 }
@@ -84,7 +84,8 @@ struct LocalId {
     local: String,
 }
 
-/// The details that Perfetto shows for an event, in alphabetical order too.
+/// The details that Perfetto shows for an event. As in `TraceEvent`, fields are in alphabetical
+/// order.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Args<'a> {
@@ -129,27 +130,27 @@ impl<'a> TraceEvent<'a> {
         TraceEvent { cat: Some(category), name, args: Some(args), ..TraceEvent::default() }
     }
 
-    /// Names a process or a thread.
+    /// Creates a metadata event that names a process or a thread.
     fn metadata(kind: &'a str, pid: usize, tid: Option<usize>, name: &'a str) -> TraceEvent<'a> {
         let args = Some(Args::Name { name });
         TraceEvent { ph: "M", name: kind, pid, tid, args, ..TraceEvent::default() }
     }
 }
 
-/// A file that is being written.
+/// A streaming writer of a Perfetto trace file.
 pub struct Perfetto {
     path: PathBuf,
-    /// Or the first error.
+    /// The output file, or the first write error.
     file: io::Result<BufWriter<File>>,
     events: u64,
     hosts: Vec<String>,
     tids: BTreeMap<Track, usize>,
-    /// By frame: from whom, to whom, its class.
+    /// The (sender, receiver, class) of each in-flight message, by message id.
     under_way: BTreeMap<u64, (usize, usize, &'static str)>,
 }
 
 impl Perfetto {
-    /// Starts the file.
+    /// Creates the trace file.
     pub fn create(path: &Path) -> Result<Perfetto, Error> {
         let file = Ok(BufWriter::new(File::create(path).map_err(|e| Error::io(path, &e))?));
         let (hosts, tids, under_way) = Default::default();
@@ -168,9 +169,10 @@ impl Perfetto {
         }
     }
 
-    /// A slice of a thread's track.
+    /// Writes a slice on a thread's track.
     fn slice(&mut self, track: Track, (from_ns, to_ns): (Time, Time), mut event: TraceEvent<'_>) {
-        // A thread with the number of a process would be taken for that one's main thread.
+        // Tids start after the pids, because Perfetto treats a thread whose tid equals a pid as
+        // that process's main thread.
         let fresh = pid(self.hosts.len()) + self.tids.len();
         let pid = track.0;
         let tid = *self.tids.entry(track).or_insert(fresh);
@@ -185,7 +187,7 @@ impl Perfetto {
         self.write(&event);
     }
 
-    /// A slice that may overlap others; those of one name share a track.
+    /// Writes a slice that may overlap others. Slices with the same name share a track.
     fn overlapping(
         &mut self,
         pid: usize,
@@ -260,7 +262,7 @@ impl Perfetto {
 impl Observer for Perfetto {
     fn begin(&mut self, hosts: &[&str], _: usize) {
         self.hosts = hosts.iter().map(|name| name.to_string()).collect();
-        for (pid, name) in (STORM..).zip(["storm"].iter().chain(hosts)) {
+        for (pid, name) in (STORM..).zip(["simulator"].iter().chain(hosts)) {
             self.write(&TraceEvent::metadata("process_name", pid, None, name));
         }
     }

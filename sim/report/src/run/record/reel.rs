@@ -1,19 +1,24 @@
-//! A list of bounded length for a stream of any length. When it is full, what lies farthest from any mark
-//! goes; the newest item counts as a mark, since nobody knows what comes next. So what stays are unbroken
-//! stretches, in which a message still has its cause and its answer, and between them gaps that say how much
-//! is missing. Keeping every n-th item would leave a picture of a run that never was.
+//! A bounded buffer for an unbounded stream. When it is full, the items farthest from any mark are
+//! dropped. The newest item counts as a mark, because a mark may follow it.
+//!
+//! The remaining items form contiguous runs, in which a message still has its cause and its
+//! response, separated by gaps that record how many items are missing. Sampling every n-th item
+//! instead would show a run that never happened.
 
 use kernel::Time;
 
-/// Items kept while the run goes; at twice as many, room is made. Three pages full, for most of them are
-/// the newest, which turn out not to matter.
+/// The number of items that survive a trim during the run; a trim starts at twice this number. It
+/// is about three times what a report can hold, because most survivors are merely recent and are
+/// dropped later.
 const ITEMS_MAX: usize = 80_000;
-/// Marks of each sort: half of them the first, half the last. More would leave each too little.
+/// The maximum number of marks per priority: the first half and the latest half are kept. With more
+/// marks, each would retain too few items.
 const MARKS_MAX: usize = 16;
-/// By sort of mark: so many times less is kept around it.
+/// The factor applied to an item's distance from a mark, by priority. A larger factor keeps fewer
+/// items around the mark.
 const TIMES_LESS: [u64; 3] = [1, 6, 30];
 
-/// How much an instant matters.
+/// The priority of a marked time. More items are kept around marks of higher priority.
 #[derive(Clone, Copy)]
 pub enum Mark {
     Main,
@@ -21,15 +26,15 @@ pub enum Mark {
     Faint,
 }
 
-/// Between two instants so many items are missing.
+/// A run of dropped items: (start time, end time, number of items).
 pub type Gap = (Time, Time, u64);
 
 pub struct Reel<T> {
-    /// Each with its place in the stream and its time.
+    /// The retained items, as (sequence number, time, item).
     items: Vec<(u64, Time, T)>,
     count: u64,
     last_ns: Time,
-    /// Places, by sort of mark.
+    /// The sequence numbers of the marks, by priority.
     marks: [Vec<u64>; 3],
 }
 
@@ -40,7 +45,7 @@ impl<T> Default for Reel<T> {
 }
 
 impl<T> Reel<T> {
-    /// One more; returns its place.
+    /// Appends an item and returns its sequence number.
     pub fn push(&mut self, at_ns: Time, item: T) -> u64 {
         if self.items.len() >= 2 * ITEMS_MAX {
             self.thin(Mark::Main, ITEMS_MAX, |_| 1);
@@ -50,13 +55,13 @@ impl<T> Reel<T> {
         self.count - 1
     }
 
-    /// The item of that place, if it is still there.
+    /// Returns the item with this sequence number, unless it was dropped.
     pub fn get_mut(&mut self, place: u64) -> Option<&mut T> {
         let at = self.items.binary_search_by_key(&place, |item| item.0).ok()?;
         Some(&mut self.items[at].2)
     }
 
-    /// What is around this instant matters, as far as it is still there.
+    /// Marks a time, so that the items around it are kept in preference to others.
     pub fn mark(&mut self, at_ns: Time, mark: Mark) {
         let next = self.items.get(self.items.partition_point(|item| item.1 <= at_ns));
         let marks = &mut self.marks[mark as usize];
@@ -66,7 +71,8 @@ impl<T> Reel<T> {
         marks.push(next.map_or(self.count, |item| item.0));
     }
 
-    /// Keeps the nearest items that fit into the room, with such a mark at the end. Returns what they take.
+    /// Keeps the items nearest to a mark whose total size fits in `budget`, and returns that size.
+    /// The end of the stream counts as a mark of priority `end`.
     pub fn thin(&mut self, end: Mark, room: usize, mut size: impl FnMut(&T) -> usize) -> usize {
         let mut marks = self.marks.clone();
         marks[end as usize].push(self.count);
@@ -114,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_stream_keeps_what_is_around_its_marks_and_counts_the_rest() {
+    fn trim_keeps_items_near_marks_and_counts_the_rest() {
         let mut reel = Reel::default();
         for n in 0..300_000 {
             match n {
@@ -135,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_has_no_gap_and_what_does_not_is_one() {
+    fn gap_appears_only_when_an_item_is_dropped() {
         let mut reel = Reel::default();
         reel.push(5, ());
         reel.thin(Mark::Main, 1, |()| 1);

@@ -1,8 +1,8 @@
-//! Stretches of time, made of the instants at which they begin and end: what a host was, when it stood still,
-//! what a client waited for, what held a thread. Only those are kept that have not ended.
+//! Pairs start and end events into time spans: a host's roles, pauses and disk stalls, client
+//! operations, CPU work and fsyncs. Only open spans are held in memory.
 //!
-//! No node's words are known here. A role is what an event says that its host has become, and its term is
-//! that event's field `term`, if it has one.
+//! This module is independent of node types. A role span starts at any event that reports a role,
+//! and is labelled with that event's `term` field, if it has one.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -16,10 +16,10 @@ use kernel::plan::Fired;
 
 use crate::run::idle::healed;
 
-/// Beyond so many that have not ended, operations are not waited for.
+/// The maximum number of open spans. Beyond it, a new operation's span is closed immediately.
 const OPEN_MAX: usize = 100_000;
 
-/// What a stretch of time is.
+/// The activity that a span represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Role,
@@ -43,7 +43,7 @@ impl Kind {
     }
 }
 
-/// A stretch of time on one host.
+/// A time span on one host.
 #[derive(Clone, Debug)]
 pub struct Span {
     pub kind: Kind,
@@ -51,29 +51,30 @@ pub struct Span {
     pub from_ns: Time,
     pub to_ns: Time,
     pub name: String,
-    /// How it ended, if there is something to say.
+    /// How the span ended, such as `ok` or `interrupted`. May be empty.
     pub end: &'static str,
 }
 
-/// Host, kind, and which of that kind.
+/// The identity of an open span: (host, kind, id within that kind).
 type Key = (usize, Kind, u64);
 
-/// Makes them.
+/// Builds spans from observed events.
 #[derive(Default)]
 pub struct Spans {
     open: BTreeMap<Key, Span>,
-    /// To be taken away.
+    /// Finished spans, which the caller drains.
     pub ended: Vec<Span>,
 }
 
-/// Whether a span says all that this does.
+/// Returns whether an event is fully represented by a span, so that it need not be recorded
+/// separately.
 pub fn tells_all_of(seen: &Seen<'_>) -> bool {
     let Seen::Event { event, .. } = *seen else { return false };
     let of_client = (event as &dyn Any).downcast_ref();
     matches!(of_client, Some(ClientEvent::Invoked { .. } | ClientEvent::Returned { .. }))
 }
 
-/// The faults that acted, and until when each was in force.
+/// Returns the faults that fired, each with the time at which it ended.
 pub fn faults(outcome: &Outcome) -> impl Iterator<Item = (&Fired, Time)> {
     let last_ns = healed(outcome).unwrap_or(outcome.virtual_ns);
     outcome.fired.iter().filter(|fault| !fault.hosts.is_empty()).map(move |fault| {
@@ -101,7 +102,7 @@ impl Spans {
                 self.begin(at_ns, by, (Kind::Work, ticket), kind.into());
             }
             Seen::Began { by, ticket, what: Busy::Sync(class) } => {
-                self.begin(at_ns, by, (Kind::Sync, ticket), format!("sync {class}"));
+                self.begin(at_ns, by, (Kind::Sync, ticket), format!("fsync {class}"));
             }
             Seen::Ended { host, ticket } => {
                 self.end(at_ns, (host, Kind::Work, ticket), "");
@@ -116,18 +117,23 @@ impl Spans {
         match event {
             KernelEvent::Booted { .. } => begin(Kind::Role, "up"),
             KernelEvent::Paused => begin(Kind::Pause, "paused"),
-            KernelEvent::DiskStalled => begin(Kind::Stall, "disk stalls"),
+            KernelEvent::DiskStalled => begin(Kind::Stall, "disk stalled"),
             KernelEvent::Resumed { .. } => self.end(at_ns, (by.host, Kind::Pause, 0), ""),
             KernelEvent::DiskGoesOn { .. } => self.end(at_ns, (by.host, Kind::Stall, 0), ""),
             KernelEvent::Collected { ns, .. } => {
-                self.begin(at_ns.saturating_sub(*ns), by, (Kind::Pause, 1), "collects".into());
+                self.begin(
+                    at_ns.saturating_sub(*ns),
+                    by,
+                    (Kind::Pause, 1),
+                    "garbage collection".into(),
+                );
                 self.end(at_ns, (by.host, Kind::Pause, 1), "");
             }
             _ if event.role().is_some() => {
                 begin(Kind::Role, &format!("down, {}", event.word().replace('_', " ")));
                 let of_process = (by.host, Kind::Operation, 0)..=(by.host, Kind::Sync, u64::MAX);
                 let keys: Vec<Key> = self.open.range(of_process).map(|(key, _)| *key).collect();
-                keys.into_iter().for_each(|key| self.end(at_ns, key, "cut off"));
+                keys.into_iter().for_each(|key| self.end(at_ns, key, "interrupted"));
             }
             _ => {}
         }
@@ -157,7 +163,8 @@ impl Spans {
         }
     }
 
-    /// Ends what was in its place, unless that is the same.
+    /// Starts a span, and ends the open span with the same key. Does nothing if that span has the
+    /// same name.
     fn begin(&mut self, at_ns: Time, by: Actor, (kind, which): (Kind, u64), name: String) {
         let key = (by.host, kind, which);
         if self.open.get(&key).is_none_or(|open| open.name != name) {
@@ -170,7 +177,7 @@ impl Spans {
         self.ended.extend(self.open.remove(&key).map(|span| Span { to_ns, end, ..span }));
     }
 
-    /// The run is over.
+    /// Ends all open spans at the end of the run.
     pub fn end_all(&mut self, to_ns: Time) {
         for span in std::mem::take(&mut self.open).into_values() {
             let end = if matches!(span.kind, Kind::Role | Kind::Pause | Kind::Stall) {
@@ -183,7 +190,7 @@ impl Spans {
     }
 }
 
-/// The field `term` of an event as `Debug` writes it.
+/// Extracts the `term` field from an event's `Debug` output.
 fn term(fields: &str) -> Option<u64> {
     fields.split_once(" term: ")?.1.split([',', ' ']).next()?.parse().ok()
 }
@@ -193,14 +200,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_term_is_the_field_of_that_name_and_no_other() {
+    fn term_ignores_fields_with_a_similar_name() {
         assert_eq!(term("Leader { last_term: 3, term: 4 }"), Some(4));
         assert_eq!(term("Leader { term: 14, last_term: 3 }"), Some(14));
         assert_eq!(term("Primary { last_term: 3 }"), None);
     }
 
     #[test]
-    fn a_death_cuts_off_the_syncs_of_its_host_and_not_the_stall_of_its_disk() {
+    fn crash_interrupts_the_hosts_fsyncs_but_not_its_disk_stall() {
         let mut spans = Spans::default();
         let on = |host| Actor { host, ..Actor::default() };
         spans.see(1, &Seen::Event { by: on(0), event: &KernelEvent::DiskStalled });
@@ -211,10 +218,10 @@ mod tests {
         spans.end_all(9);
         let told: Vec<_> = spans.ended.iter().map(|s| (&*s.name, s.to_ns, s.end)).collect();
         let want = [
-            ("sync wal", 3, "cut off"),
+            ("fsync wal", 3, "interrupted"),
             ("down, crashed", 9, ""),
-            ("disk stalls", 9, ""),
-            ("sync wal", 9, "unfinished"),
+            ("disk stalled", 9, ""),
+            ("fsync wal", 9, "unfinished"),
         ];
         assert_eq!(told, want);
     }
