@@ -1,5 +1,5 @@
 # Sweeps a scenario for main and for pull requests. Copy this to .github/workflows/sweep.yml and fill in `env`.
-# On main every failure counts, and is remembered; a pull request fails only over kinds that main does not have.
+# On main, any failure fails the job and is recorded. A pull request fails only on kinds of failure that main lacks.
 name: sweep
 
 on:
@@ -15,19 +15,19 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 env:
-  WAVETANK_URL: URL     # where Wavetank's repository lies
-  WAVETANK_REV: COMMIT  # and which commit of it
+  WAVETANK_URL: URL     # URL of Wavetank's repository
+  WAVETANK_REV: COMMIT  # the commit to build
   SCENARIO: mine.toml
   SEEDS: 0..10000
-  SHRINK_FOR: 60s       # a seed of each kind of failure: three at most, new ones first
+  SHRINK_FOR: 60s       # time to shrink one seed per kind of failure (at most three, new kinds first)
 
 jobs:
   build:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
-      # For a node of your own: build your program into tool/bin/wavetank, and end the key with hashFiles of its
-      # sources. The other jobs have the same key.
+      # To test your own node, build your program into tool/bin/wavetank and append hashFiles of its sources to the
+      # key. Use the same key in the other jobs.
       - id: program
         uses: actions/cache/restore@v5
         with:
@@ -51,7 +51,7 @@ jobs:
           key: main-${{ env.SCENARIO }}-${{ env.SEEDS }}-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: main-${{ env.SCENARIO }}-${{ env.SEEDS }}-
       - name: Kept plans, and seeds that have failed on main
-        # Without a seed there would be no sweep to replay the plans.
+        # Saved plans are replayed by a sweep, which needs at least one seed.
         run: |
           mkdir -p from-main
           [ -s from-main/seeds.txt ] || echo 0 > from-main/seeds.txt
@@ -72,7 +72,7 @@ jobs:
           path: tool
           key: wavetank-${{ env.WAVETANK_REV }}
           fail-on-cache-miss: true
-      # A job that is run again goes on where it was. Only results of the same program and scenario can be continued.
+      # A re-run job resumes where it stopped. Results can only be resumed with the same program and scenario.
       - id: begun
         uses: actions/cache/restore@v5
         with:
@@ -84,7 +84,7 @@ jobs:
         env:
           SHARD: ${{ matrix.shard }}
           SHARDS: ${{ strategy.job-total }}
-        # What was found (exit codes 1 to 8) is told and judged once, by `merge`.
+        # Findings (exit codes 1 to 8) are ignored here. `merge` reports them once and decides the result.
         run: |
           unset GITHUB_ACTIONS GITHUB_STEP_SUMMARY
           tool/bin/wavetank sweep "$SCENARIO" --seeds "$SEEDS" --shard "$SHARD/$SHARDS" --out "shards/$SHARD" || [ $? -le 8 ]
@@ -130,7 +130,7 @@ jobs:
           mkdir -p from-main found
           tool/bin/wavetank merge shards/* --out merged --known from-main/known.jsonl "$KNOWN" \
             --junit found/junit.xml --markdown found/failures.md --failed-seeds found/seeds.txt
-      # A seed stays on the list after its cause is mended: the latest 200 do.
+      # The list keeps the latest 200 failed seeds, even after their cause is fixed.
       - name: Add the failed seeds to main's
         id: list
         if: ${{ !cancelled() && github.event_name == 'push' }}
@@ -143,7 +143,7 @@ jobs:
         with:
           path: from-main
           key: ${{ steps.main.outputs.cache-primary-key }}
-      # Commit a plan to faults/plans together with its cure, and every sweep replays it.
+      # Commit a plan to faults/plans together with its fix, and every sweep replays it.
       - name: Shrink
         if: ${{ failure() && hashFiles('found/failures.md') != '' }}
         run: |

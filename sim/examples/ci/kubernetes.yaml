@@ -1,12 +1,12 @@
-# A sweep as an Indexed Job, for Kubernetes 1.33 or later. It wants an image with `wavetank` and a shell, and a
-# claim `sweeps` that all pods can write and lock files on (ReadWriteMany); a scenario of your own lies there.
+# A sweep as an Indexed Job, for Kubernetes 1.33 or later. It needs an image with `wavetank` and a shell, and a
+# PersistentVolumeClaim `sweeps` on which all pods can write and lock files (ReadWriteMany). Put your own scenario there.
 #
 #   kubectl apply -f kubernetes.yaml
 #   kubectl get job wavetank-sweep --watch                              until it is Complete or Failed
 #   kubectl patch job wavetank-merge -p '{"spec": {"suspend": false}}'
 #   kubectl logs --follow job/wavetank-merge
 #
-# After `kubectl delete -f kubernetes.yaml` the same lines finish what is missing.
+# To finish an incomplete sweep, run `kubectl delete -f kubernetes.yaml` and repeat these commands.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -14,7 +14,7 @@ metadata:
 data:
   SCENARIO: swarm
   SEEDS: 0..10000
-  SHARDS: "10"  # as many as `completions`
+  SHARDS: "10"  # must equal `completions`
   OUT: sweep
 ---
 apiVersion: batch/v1
@@ -28,11 +28,11 @@ spec:
   backoffLimitPerIndex: 3
   podFailurePolicy:
     rules:
-      # An evicted pod is replaced, however often, and the next one goes on where it was.
+      # An evicted pod is always replaced, and the new pod resumes the shard.
       - action: Ignore
         onPodConditions:
           - {type: DisruptionTarget, status: "True"}
-      # A finding, or a wrong command or file, would be the same every time. The other shards go on.
+      # A finding, an invalid command or an invalid file would recur on every retry. The other shards continue.
       - action: FailIndex
         onExitCodes: {operator: In, values: [1, 2, 3, 4, 5, 6, 7, 8, 64, 65]}
   template:
@@ -84,7 +84,7 @@ spec:
           envFrom:
             - configMapRef: {name: wavetank-sweep}
           resources:
-            requests: {cpu: "1", memory: 4Gi}  # 6 kB for each seed of `swarm`
+            requests: {cpu: "1", memory: 4Gi}  # 6 kB per seed of `swarm`
           workingDir: /sweeps
           volumeMounts:
             - {name: sweeps, mountPath: /sweeps}

@@ -1,5 +1,5 @@
-// Keeps keys and values in NeDB and rewrites its file before it answers a PUT. Until 1.4.0 NeDB wrote and renamed
-// that file without a sync, so a power loss could take all there was. Since 1.5.0 it syncs the file and its folder.
+// A key-value store on NeDB that rewrites its file before responding to a PUT. Until 1.4.0 NeDB wrote and renamed the
+// file without fsync, so a power loss could lose all data. Since 1.5.0 it fsyncs the file and its directory.
 
 const http = require("http");
 const Datastore = require("nedb");
@@ -10,7 +10,7 @@ function put(key, value, done) {
     store.update({ _id: key }, { _id: key, value }, { upsert: true }, (error) => {
         if (error) return done(500);
         store.persistence.compactDatafile();
-        store.count({}, () => done(200)); // NeDB does one thing after the other, so the file is written by then.
+        store.count({}, () => done(200)); // NeDB runs operations in order, so the file is written by then.
     });
 }
 

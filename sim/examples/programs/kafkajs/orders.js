@@ -1,5 +1,5 @@
-// A pool of worker threads, each with a producer of kafkajs, hands orders to the brokers; afterwards kcat reads them
-// all. `orders.js BROKERS`
+// A pool of worker threads, each with a kafkajs producer, sends orders to the brokers. Afterwards kcat reads them all
+// back. Usage: `orders.js BROKERS`
 const { Worker, isMainThread, workerData } = require('worker_threads')
 const { spawnSync } = require('child_process')
 const { Kafka, logLevel } = require('kafkajs')

@@ -1,5 +1,5 @@
-// What a pool of workers on kafkajs comes to: each awaits one `send` after another. `pool.js BROKERS key=value ..`;
-// the keys and what they are by default stand below. It prints one line of JSON.
+// Benchmarks a pool of kafkajs workers, each awaiting one `send` at a time, and prints one line of JSON.
+// Usage: `pool.js BROKERS key=value ..`. The keys and their defaults are listed below.
 const { Worker, isMainThread, parentPort, workerData } = require('worker_threads')
 const { PerformanceObserver, performance, constants } = require('perf_hooks')
 const { readFileSync } = require('fs')
@@ -8,18 +8,18 @@ const { Kafka, CompressionTypes, CompressionCodecs, logLevel } = require('kafkaj
 const asked = {
   workers: 1,
   partitions: 4,
-  sends: 20, // of each worker
-  records: 1000, // of each send
-  bytes: 37, // of each record's value
+  sends: 20, // per worker
+  records: 1000, // per send
+  bytes: 37, // size of each record's value
   acks: -1,
   compression: 'None', // or GZIP, Snappy
-  options: '', // what the producer is given beside: lingerMs:25,batchSize:16777216
+  options: '', // extra producer options, such as lingerMs:25,batchSize:16777216
   topic: 'pool',
-  charge: 0, // us that a worker blocks for each record: in a simulation computing takes no time
-  warm: 2 // sends before the clock starts
+  charge: 0, // microseconds that a worker blocks per record, because computation takes no time in a simulation
+  warm: 2 // warm-up sends before timing starts
 }
 
-// Processor time of this thread in us, where the system tells it.
+// Returns this thread's CPU time in microseconds, or 0 if the system does not report it.
 function processor () {
   try {
     return Number(readFileSync('/proc/thread-self/schedstat', 'latin1').split(' ')[0]) / 1000
@@ -28,7 +28,7 @@ function processor () {
   }
 }
 
-// The same in every thread.
+// A clock that is comparable across threads.
 const clock = () => performance.timeOrigin + performance.now()
 
 function kafka ({ brokers }) {
@@ -76,7 +76,7 @@ async function work (asked) {
   }
   told.processor = processor() - used
   told.until = clock()
-  // Collections are told by the event loop.
+  // Let the event loop deliver pending garbage collection entries.
   await new Promise((resolve) => setTimeout(resolve, 20))
   parentPort.postMessage(told)
   await producer.disconnect()
@@ -86,7 +86,7 @@ async function pool (asked) {
   const admin = kafka(asked).admin()
   await admin.connect()
   const topics = [{ topic: asked.topic, numPartitions: asked.partitions }]
-  // Brokers that have just begun may have no controller yet, for which kafkajs does not wait.
+  // Newly started brokers may not have a controller yet, and kafkajs does not wait for one.
   for (let left = 50; left > 0; left--) {
     try {
       if ((await admin.listTopics()).includes(asked.topic)) break
