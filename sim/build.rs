@@ -1,8 +1,8 @@
-//! Lists the files that are compiled into the program, so that it knows its own words wherever it is
-//! installed: every scenario, study, profile and report of these folders, by name. A new one is a file and
-//! nothing else.
+//! Generates the list of scenario, study, profile and report files that are compiled into the
+//! binary, so that they are available wherever it is installed. A new file needs no registration.
 //!
-//! Left out: reading them. What is wrong in one is found by tests, and told where it is used.
+//! The files are not parsed here. Errors in them are caught by tests, and reported when a file is
+//! used.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -13,23 +13,30 @@ fn main() {
     for folder in ["scenarios", "studies", "profiles", "reports"] {
         let place = home.join(folder);
         println!("cargo::rerun-if-changed={}", place.display());
-        // Files of a folder within it have that one's name before theirs.
+        // The name of a file in a subdirectory starts with that directory: `incidents/NAME`.
         let mut files = files(&place);
         files.extend(self::files(&place.join("incidents")));
         let one = |path: &PathBuf| {
-            let name = path.strip_prefix(&place).expect("it lies there").with_extension("");
+            let name = path
+                .strip_prefix(&place)
+                .expect("the file is under its directory")
+                .with_extension("");
             format!("    (\"{}\", include_str!({path:?})),\n", name.display())
         };
         let list: String = files.iter().map(one).collect();
         text += &format!("const {}: &[Builtin] = &[\n{list}];\n", folder.to_uppercase());
     }
     let out = env::var_os("OUT_DIR").expect("set by cargo");
-    fs::write(Path::new(&out).join("files.rs"), text).expect("the list can be written");
+    fs::write(Path::new(&out).join("files.rs"), text).expect("OUT_DIR is writable");
 }
 
-/// What editors and file managers leave in a folder is no word.
+/// Returns the `.toml` files in a directory, sorted. Other files, such as editor backups, are
+/// ignored.
 fn files(folder: &Path) -> Vec<PathBuf> {
-    let all = fs::read_dir(folder).into_iter().flatten().map(|entry| entry.expect("a file").path());
+    let all = fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .map(|entry| entry.expect("the directory entry is readable").path());
     let mut files: Vec<PathBuf> =
         all.filter(|path| path.extension().is_some_and(|end| end == "toml")).collect();
     files.sort();

@@ -1,14 +1,15 @@
-//! The `wavetank` program: the command line of `cli` over the nodes, workloads, faults and checks of `catalog`.
+//! The `wavetank` binary: the command line from `cli`, with the nodes, workloads, faults and checks
+//! from `catalog`.
 //!
-//! Scenarios, studies and profiles are files. Inside the project they are read from disk; elsewhere the copies
-//! that are compiled in here serve.
+//! Scenarios, studies and profiles are files. Inside the repository they are read from disk.
+//! Elsewhere, the copies compiled into the binary are used.
 
 #[cfg(not(madsim))]
 compile_error!(
-    "the simulator runs on madsim, which has to be asked for. To install it, type\n\n    \
+    "the simulator must be built with `--cfg madsim`. To install it, run\n\n    \
      RUSTFLAGS='--cfg madsim' cargo install --locked --git URL wavetank\n\n\
-     In the project's folder .cargo/config.toml asks for it, unless RUSTFLAGS are set in the environment; \
-     the real program is `cargo real`."
+     Inside the repository, .cargo/config.toml sets this flag unless RUSTFLAGS is set in the \
+     environment. To run the real node binary, use `cargo real`."
 );
 
 use kernel::registry::{Builtin, Registry};
@@ -19,14 +20,15 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() {
     let inside = std::env::current_dir()
         .is_ok_and(|here| here.ancestors().any(|dir| dir.join("sim/main.rs").exists()));
-    // Outside the project's folder it has been installed, or its place was typed.
+    // Outside the repository, printed commands use the path that the binary was started with, or
+    // `wavetank` if it was found on `PATH`.
     let typed = std::env::args().next().filter(|typed| typed.contains('/'));
     let typed = typed.map_or("wavetank", |typed| cli::quoted(&typed).leak());
     let program = if inside { "" } else { typed };
     std::process::exit(cli::main(Registry { program, ..registry() }));
 }
 
-/// Every word there is; benches use it too.
+/// Returns the registry of all built-in code and files. The benchmarks use it too.
 pub fn registry() -> Registry {
     Registry {
         scenarios: SCENARIOS.to_vec(),
@@ -37,5 +39,6 @@ pub fn registry() -> Registry {
     }
 }
 
-// Every file of `sim/scenarios`, `sim/studies`, `sim/profiles` and `sim/reports`, as `build.rs` finds them.
+// The files in `sim/scenarios`, `sim/studies`, `sim/profiles` and `sim/reports`, listed by
+// `build.rs`.
 include!(concat!(env!("OUT_DIR"), "/files.rs"));

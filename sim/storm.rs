@@ -1,4 +1,4 @@
-//! Storms in the tests of your own repository. One dev-dependency, `cargo test`, nothing else:
+//! Fault-injection tests for your own program. Add one dev-dependency and run `cargo test`:
 //!
 //! ```no_run
 //! wavetank::Storm::new("target/debug/shop")
@@ -12,9 +12,10 @@
 //! # async fn ask(_: &str, _: &str) -> String { String::new() }
 //! ```
 //!
-//! Your program runs as it is, in a process of its own, on hosts whose disks, links, clocks and processes
-//! misbehave; so does the client, which is this very test started again. The simulator is a program beside
-//! them: it is built once, from this package, unless `WAVETANK` names one that is there already.
+//! Your program runs unmodified, in its own process, on simulated hosts with disk, network, clock
+//! and process faults. The client runs the same way: it is the test binary, re-executed. The
+//! simulator is a separate binary. It is built once from this package, unless the `WAVETANK`
+//! environment variable gives the path of an existing one.
 
 #[path = "storm/client.rs"]
 mod client;
@@ -30,37 +31,37 @@ use std::sync::OnceLock;
 
 pub use client::{Client, Operation};
 
-/// Says to a test that was started again what it is: `client` or `host`.
+/// The environment variable that gives a re-executed test its role: `client` or `host`.
 const ROLE: &str = "WAVETANK_ROLE";
 const HOSTS: &str = "WAVETANK_HOSTS";
-/// Lines of the page that a failing test shows.
+/// The maximum number of report lines in a failing test's panic message.
 const SHOWN: usize = 40;
 
-/// A host, as its arguments name it. What it says is a text that stands for the host's own: it can be put
-/// into arguments, and not be counted with.
+/// Placeholders for a host's identity, for use in [`Storm::args`]. The simulator expands them on
+/// each host, so they can be embedded in arguments but not parsed or computed with.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// For its number, which is from 1.
+    /// A placeholder for the host's number, starting at 1.
     pub id: String,
-    /// Its name, which the others find it by.
+    /// A placeholder for the host name, by which the other hosts reach it.
     pub name: String,
 }
 
 impl Host {
-    /// The other hosts, as `n2:7000,n3:7000`.
+    /// Returns a placeholder for the addresses of the other hosts, such as `n2:7000,n3:7000`.
     pub fn peers(&self, port: u16) -> String {
         format!("{{peers:{port}}}")
     }
 
-    /// All hosts, this one among them.
+    /// Returns a placeholder for the addresses of all hosts, including this one.
     pub fn hosts(&self, port: u16) -> String {
         format!("{{hosts:{port}}}")
     }
 }
 
-/// What a client's future may come to: nothing, or a result whose error is a failure.
+/// The output of a client's future: `()`, or a `Result` whose error means that the client failed.
 pub trait Outcome {
-    /// The reason for a failure.
+    /// Returns the failure message, or `None` on success.
     fn failure(self) -> Option<String>;
 }
 
@@ -83,7 +84,7 @@ enum What {
     Function(Box<dyn Fn()>),
 }
 
-/// A storm over your program.
+/// A builder for a test that runs your program under injected faults.
 pub struct Storm {
     what: What,
     args: Vec<String>,
@@ -94,13 +95,13 @@ pub struct Storm {
 }
 
 impl Storm {
-    /// Over a program: `env!("CARGO_BIN_EXE_shop")`.
+    /// Creates a storm that tests a binary, such as `env!("CARGO_BIN_EXE_shop")`.
     pub fn new(program: impl Into<PathBuf>) -> Storm {
         Storm::over(What::Program(program.into()))
     }
 
-    /// Over a function that is a whole program: `shop::main`. It has no arguments, and finds its data below
-    /// `/data`.
+    /// Creates a storm that tests a `main` function, such as `shop::main`. The function takes no
+    /// arguments, and should store its data under `/data`.
     pub fn of<T: 'static>(main: fn() -> T) -> Storm {
         Storm::over(What::Function(Box::new(move || drop(main()))))
     }
@@ -109,12 +110,13 @@ impl Storm {
         Storm { what, args: Vec::new(), hosts: 1, client: None, seeds: 0..20, more: Vec::new() }
     }
 
-    /// How many hosts run it.
+    /// Sets the number of hosts that run the program. The default is 1.
     pub fn hosts(self, hosts: u64) -> Storm {
         Storm { hosts, ..self }
     }
 
-    /// Its arguments, which may differ from host to host by what the host says of itself.
+    /// Sets the program's arguments. Use the placeholders in [`Host`] for values that differ
+    /// between hosts.
     pub fn args<I>(self, args: impl FnOnce(Host) -> I) -> Storm
     where
         I: IntoIterator,
@@ -124,8 +126,8 @@ impl Storm {
         Storm { args: args(host).into_iter().map(Into::into).collect(), ..self }
     }
 
-    /// What a client does, again and again while the storm lasts, and once more when it is over: then it must
-    /// succeed. Any library may be used; it runs on tokio.
+    /// Sets the client. It runs repeatedly while faults are injected, and once more after they are
+    /// healed; that last run must succeed. It runs on tokio and may use any library.
     pub fn client<F>(self, work: impl Fn(Client) -> F + 'static) -> Storm
     where
         F: Future + 'static,
@@ -139,27 +141,28 @@ impl Storm {
         Storm { client: Some(Box::new(work)), ..self }
     }
 
-    /// The seeds, each of which is a storm of its own.
+    /// Sets the seeds. Each seed is a separate run with its own faults. The default is `0..20`.
     pub fn seeds(self, seeds: Range<u64>) -> Storm {
         Storm { seeds, ..self }
     }
 
-    /// Any option of `wavetank storm`: `.option("--duration", "10s")`.
+    /// Passes an option to `wavetank storm`, as in `.option("--duration", "10s")`.
     pub fn option(mut self, name: &str, value: &str) -> Storm {
         self.more.extend([name.to_string(), value.to_string()]);
         self
     }
 
-    /// Any option of `wavetank storm` that takes no value: `.flag("--allow-stale-reads")`.
+    /// Passes a flag without a value to `wavetank storm`, as in `.flag("--allow-stale-reads")`.
     pub fn flag(mut self, name: &str) -> Storm {
         self.more.push(name.to_string());
         self
     }
 
-    /// Runs the storms.
+    /// Runs all seeds.
     ///
     /// # Panics
-    /// If a seed fails. The text has the seed, what broke, and the command that shows the rest.
+    /// Panics if a seed fails. The message includes the seed, the failure, and a command that shows
+    /// the details.
     #[track_caller]
     pub fn run(self) {
         match std::env::var(ROLE).as_deref() {
@@ -176,11 +179,11 @@ impl Storm {
     }
 
     fn be_client(self) -> ! {
-        // The test's runner has begun a line.
+        // End the line that the test harness has started.
         println!();
         let runtime = tokio_real::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.expect("a runtime on the simulated host");
-        let work = self.client.expect("a test with a client");
+        let runtime = runtime.expect("failed to build a tokio runtime on the simulated host");
+        let work = self.client.expect("the client role requires `Storm::client`");
         let failure = runtime.block_on(work(Client::here()));
         if let Some(why) = &failure {
             println!("{why}");
@@ -188,9 +191,9 @@ impl Storm {
         std::process::exit(i32::from(failure.is_some()))
     }
 
-    /// The command that starts this test again in a role.
+    /// Returns the command that re-executes this test in the given role.
     fn again(role: &str, test: &str) -> Vec<String> {
-        let here = std::env::current_exe().expect("the test's own program");
+        let here = std::env::current_exe().expect("failed to find the test binary");
         let words = [
             "env",
             &format!("{ROLE}={role}"),
@@ -205,15 +208,18 @@ impl Storm {
     fn strike(self) {
         let test = name();
         let alone = self.args.is_empty() || matches!(self.what, What::Program(_));
-        assert!(alone, "a function takes no arguments; it can read its environment");
+        assert!(
+            alone,
+            "`Storm::args` cannot be used with `Storm::of`; use environment variables instead"
+        );
         let mut command = Command::new(simulator());
         command.args(["storm", "--hosts", &self.hosts.to_string()]);
         command.args(["--seeds", &format!("{}..{}", self.seeds.start, self.seeds.end)]);
-        // Where cargo built the test, which it marks as a place for what can be made again.
+        // Find cargo's target directory, which is marked by `CACHEDIR.TAG`.
         let here = std::env::current_exe().unwrap_or_default();
         let built = here.ancestors().find(|dir| dir.join("CACHEDIR.TAG").exists());
         let folder = built.map_or_else(std::env::temp_dir, Path::to_path_buf).join("storms");
-        std::fs::create_dir_all(&folder).expect("a folder for the scenario");
+        std::fs::create_dir_all(&folder).expect("failed to create the directory for the scenario");
         command.arg("--save").arg(folder.join(format!("{}.toml", test.replace("::", "."))));
         if self.client.is_some() {
             let words: Vec<String> =
@@ -225,45 +231,52 @@ impl Storm {
             What::Program(path) => command.arg(path),
             What::Function(_) => command.args(Storm::again("host", &test)),
         };
-        let done =
-            command.args(&self.args).stdin(Stdio::null()).output().expect("the simulator starts");
+        let done = command
+            .args(&self.args)
+            .stdin(Stdio::null())
+            .output()
+            .expect("failed to start the simulator");
         if done.status.success() {
             return;
         }
         let page = String::from_utf8_lossy(&done.stdout);
         let errors = String::from_utf8_lossy(&done.stderr);
-        // After the summary of the seeds comes the report of the first that failed, if it has one.
+        // The sweep summary is followed by the report of the first failing seed, if there is one.
         let lines: Vec<&str> = page.lines().collect();
         let report =
             lines.iter().position(|line| line.contains("   seed ")).unwrap_or(1).min(lines.len());
         let mut text: Vec<&str> = lines.iter().take(1).copied().collect();
         text.extend(lines.iter().skip(report).take(SHOWN));
-        let commands = ["  again ", "  smaller ", "  more "];
+        let commands = ["  rerun ", "  shrink ", "  more "];
         let is_command = |line: &&&str| commands.iter().any(|command| line.starts_with(command));
         text.extend(lines.iter().skip(report + SHOWN).filter(is_command));
         text.extend(errors.lines().filter(|line| line.starts_with("error")));
-        panic!("the storm broke it\n{}\n", text.join("\n"));
+        panic!("storm test failed\n{}\n", text.join("\n"));
     }
 }
 
-/// The name of the test that runs: its thread's, or what the test's program was asked for.
+/// Returns the name of the current test: the thread's name or, on the main thread, the test filter
+/// argument.
 fn name() -> String {
     match std::thread::current().name() {
         Some(name) if name != "main" => name.to_string(),
         _ => {
             let words: Vec<String> = std::env::args().collect();
             let named = words.iter().skip(1).find(|word| !word.starts_with('-'));
-            named.cloned().expect("run a single test by its name, or leave out --test-threads=1")
+            named.cloned().expect(
+                "cannot determine the test's name; run a single test by name, or omit \
+                 --test-threads=1",
+            )
         }
     }
 }
 
-/// A word as a shell takes it.
+/// Quotes an argument for a POSIX shell.
 fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', "'\\''"))
 }
 
-/// The simulator's program, built if it is not there.
+/// Returns the path of the simulator binary, building it first if necessary.
 fn simulator() -> &'static Path {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     BUILT.get_or_init(|| {
@@ -273,13 +286,15 @@ fn simulator() -> &'static Path {
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         let program = package.join("target/release/wavetank");
         if !program.exists() {
-            // Not by `eprintln`, which a test keeps to itself until it fails.
-            let text = b"\nwavetank: builds its simulator, once; that takes some minutes\n";
+            // Bypass `eprintln!`, whose output the test harness captures.
+            let text =
+                b"\nwavetank: building the simulator (first use only); this takes a few minutes\n";
             let _ = std::io::stderr().write_all(text);
         }
         let mut build = Command::new(std::env::var_os("CARGO").unwrap_or("cargo".into()));
         build.args(["build", "--release", "--package", "wavetank", "--bin", "wavetank"]);
-        // Flags of this build are not meant for that one, which has its own in the package's folder.
+        // Do not pass on the test's build flags. The simulator's flags are configured in its
+        // package directory.
         let ours = |name: &str| {
             name.contains("RUSTFLAGS")
                 || name.starts_with("CARGO_BUILD_")
@@ -288,8 +303,8 @@ fn simulator() -> &'static Path {
         for (name, _) in std::env::vars().filter(|(name, _)| ours(name)) {
             build.env_remove(name);
         }
-        let built = build.current_dir(package).status().expect("cargo starts");
-        assert!(built.success(), "wavetank: its simulator could not be built, see above");
+        let built = build.current_dir(package).status().expect("failed to start cargo");
+        assert!(built.success(), "wavetank: failed to build the simulator; see the errors above");
         program
     })
 }

@@ -1,6 +1,6 @@
-//! The client of a [`Storm`](crate::Storm), and how it reports its operations: as lines on stdout, which
-//! the simulator timestamps and checks like those of any other client program. Rust's stdout is
-//! line-buffered, so every line arrives by itself.
+//! The client of a [`Storm`](crate::Storm). It reports its operations as lines on stdout, which the
+//! simulator timestamps and checks like those of any other client program. Rust's stdout is
+//! line-buffered, so each line is written immediately.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,16 +10,17 @@ const PHASE: &str = "WAVETANK_PHASE";
 const RUN: &str = "WAVETANK_RUN";
 const NUMBER: &str = "WAVETANK_CLIENT";
 
-/// A client, on a host of its own.
+/// The context of a test client, which runs on its own simulated host.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// Its number, from 0.
+    /// The client's index, starting at 0.
     pub number: u64,
     /// The names of the cluster's hosts.
     pub hosts: Vec<String>,
-    /// Whether the storm is over: everything is healed and the power has been off and on.
+    /// Whether this is the final run, after all faults were healed and all hosts were power-cycled.
     pub after: bool,
-    /// How often it has run before. It remembers nothing else: each run is a process of its own.
+    /// The number of earlier runs of this client. Each run is a new process, so no other state
+    /// carries over.
     pub run: u64,
 }
 
@@ -34,45 +35,46 @@ impl Client {
         }
     }
 
-    /// Where the first host listens, for whatever dials by name.
+    /// Returns the address of the first host as `name:port`.
     pub fn address(&self, port: u16) -> String {
         format!("{}:{port}", self.hosts[0])
     }
 
-    /// Records that a write begins. Call it before the request is sent.
+    /// Records the start of a write. Call it before sending the request.
     pub fn invoke_write(&self, key: &str, value: &str) -> Operation {
         Operation::invoke("write", key, json(value))
     }
 
-    /// Records that a read begins. Complete it with [`Operation::found`].
+    /// Records the start of a read. Complete it with [`Operation::found`].
     pub fn invoke_read(&self, key: &str) -> Operation {
         Operation::invoke("read", key, nullable(None))
     }
 
-    /// Records that a compare-and-set begins. If it does not swap, complete it with [`Operation::fail`].
+    /// Records the start of a compare-and-set. If it does not swap, complete it with
+    /// [`Operation::fail`].
     pub fn invoke_cas(&self, key: &str, expected: Option<&str>, new: &str) -> Operation {
         Operation::invoke("cas", key, format!("[{}, {}]", nullable(expected), json(new)))
     }
 
-    /// Records a write after the service has acknowledged it. [`Client::invoke_write`] gives the checks
-    /// more to work with.
+    /// Records a write after the service has acknowledged it. Prefer [`Client::invoke_write`],
+    /// which gives the checks more information.
     pub fn wrote(&self, key: &str, value: &str) {
         println!("{{\"f\": \"write\", \"key\": {}, \"in\": {}}}", json(key), json(value));
     }
 
-    /// Records a read after the service has answered it; `None` if the key is missing.
+    /// Records a read after the service has responded. `value` is `None` if the key is missing.
     pub fn read(&self, key: &str, value: Option<&str>) {
         let value = nullable(value);
         println!("{{\"f\": \"read\", \"key\": {}, \"out\": {value}}}", json(key));
     }
 }
 
-/// An operation that has begun. If it is dropped, as after a timeout or by `?`, its outcome is unknown: it
-/// may take effect at any later time, or never.
+/// An operation in progress. If it is dropped, for example after a timeout or by `?`, its outcome
+/// is unknown: it may take effect at any later time, or never.
 #[derive(Debug)]
 #[must_use = "an operation that is dropped has an unknown outcome"]
 pub struct Operation {
-    /// The fields that its invocation and completion share.
+    /// The JSON fields that the invocation and completion lines share.
     fields: String,
     value: String,
     outcome: &'static str,
@@ -80,7 +82,7 @@ pub struct Operation {
 
 impl Operation {
     fn invoke(f: &str, key: &str, value: String) -> Operation {
-        // Each operation is a process of its own, so any number of them may be open.
+        // Each operation gets its own Jepsen process id, so any number of them may be in progress.
         static PROCESSES: AtomicU64 = AtomicU64::new(0);
         let process = PROCESSES.fetch_add(1, Ordering::Relaxed);
         let fields = format!("\"process\": {process}, \"f\": \"{f}\", \"key\": {}", json(key));
@@ -89,18 +91,18 @@ impl Operation {
         operation
     }
 
-    /// The service has acknowledged the write or the swap.
+    /// Records that the service acknowledged the write or the swap.
     pub fn ok(mut self) {
         self.outcome = "ok";
     }
 
-    /// The read has returned this value; `None` if the key is missing.
+    /// Records the value that the read returned, or `None` if the key is missing.
     pub fn found(mut self, value: Option<&str>) {
         self.value = nullable(value);
         self.ok();
     }
 
-    /// The operation certainly had no effect.
+    /// Records that the operation definitely had no effect.
     pub fn fail(mut self) {
         self.outcome = "fail";
     }
@@ -120,7 +122,7 @@ fn nullable(value: Option<&str>) -> String {
     value.map_or("null".to_string(), json)
 }
 
-/// A text as JSON has it.
+/// Encodes `text` as a JSON string literal.
 fn json(text: &str) -> String {
     let escaped = text.chars().map(|c| match c {
         '"' | '\\' => format!("\\{c}"),

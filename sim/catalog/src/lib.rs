@@ -1,14 +1,16 @@
-//! Everything built in that has a name: nodes, workloads, faults and checks. Read this first.
+//! The registry of built-in nodes, workloads, faults and checks. Start reading here.
 //!
-//! Nodes are production code and know nothing of the simulator, so each is one entry of `nodes()`. Workloads,
-//! faults and checks are declared one per file in `workloads/`, `faults/` and `sim/checks/`, and listed there.
+//! Nodes are production code and do not depend on the simulator, so each is registered by an entry
+//! in `nodes()`. Workloads, faults and checks are declared one per file in `workloads/`, `faults/`
+//! and `sim/checks/`, and are listed in those crates.
 //!
-//! The nodes' futures are compiled where they are registered. That happens here, and not in `sim/main.rs`, so
-//! that a change to the command line or to a scenario does not compile them again.
+//! A node's futures are compiled in the crate that registers it. Registering them here instead of
+//! in `sim/main.rs` means that a change to the command line or to a scenario does not recompile
+//! them.
 
 use seed::registry::{Boot, Registry, Word, node};
 
-/// A registry of all built-in code, without scenarios, studies or profiles.
+/// Returns a registry of all built-in code, without scenarios, studies or profiles.
 pub fn registry() -> Registry {
     Registry {
         nodes: nodes(),
@@ -21,7 +23,7 @@ pub fn registry() -> Registry {
     }
 }
 
-/// What brokers promise in every scenario, those whose consumers read in groups among them.
+/// The checks that apply to every broker scenario, including the consumer group checks.
 const OF_BROKERS: &[&str] = &[
     "acked_never_lost",
     "offsets_unique_and_gapless",
@@ -41,7 +43,7 @@ fn nodes() -> Vec<Word<Boot>> {
     vec![
         node(
             "broker",
-            "Brokers of partitioned, replicated logs, which Kafka's clients talk to.",
+            "A Kafka-compatible broker with partitioned, replicated logs.",
             broker::PLANTS,
             broker::EVENTS,
             broker::Config::validate,
@@ -50,7 +52,7 @@ fn nodes() -> Vec<Word<Boot>> {
         .promising(OF_BROKERS),
         node(
             "elector",
-            "Raft around nothing, without a port for clients: a node that only elects.",
+            "A Raft node that only elects a leader; it has no state machine and no client port.",
             elector::PLANTS,
             elector::EVENTS,
             elector::Config::validate,
@@ -59,19 +61,24 @@ fn nodes() -> Vec<Word<Boot>> {
         .promising(&["election_safety", "one_vote_per_term", "leader_within(10s)"]),
         node(
             "grid",
-            "A partitioned table with page memory, checkpoints and leases; it runs in simulation only.",
+            "A partitioned table with page memory, checkpoints and leases (simulation only).",
             grid::PLANTS,
             grid::EVENTS,
             grid::Config::validate,
             grid::run,
         )
         .fitting(grid::Config::fits)
-        .promising(&["state_machine_safety", "lease_exclusive", "rows_readable", "index_consistent"])
-        // Leases end at a time of day.
+        .promising(&[
+            "state_machine_safety",
+            "lease_exclusive",
+            "rows_readable",
+            "index_consistent",
+        ])
+        // Lease expiry is a wall-clock time.
         .dated(),
         node(
             "program",
-            "Any program, as it is: a command that runs on each host.",
+            "Any unmodified program: runs a command on each host.",
             &[],
             &[programs::ProgramEvent::WORDS, programs::HistoryEvent::WORDS],
             programs::Config::validate,
@@ -79,11 +86,11 @@ fn nodes() -> Vec<Word<Boot>> {
         )
         .promising(&["linearizable"])
         .with_duration_jitter("25%")
-        // It may print or store what day it is.
+        // A program may print or store the date.
         .dated(),
         node(
             "store",
-            "A replicated configuration store on one Raft group: put and read values of up to 2 MB.",
+            "A configuration store replicated by one Raft group; it stores values of up to 2 MB.",
             store::PLANTS,
             store::EVENTS,
             store::Config::validate,

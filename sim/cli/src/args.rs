@@ -13,11 +13,11 @@ pub use findings::FindingsArgs;
 pub use runner::{Runner, ToleranceArgs};
 pub use values::{seed, seeds, setting, size};
 
-/// For whom the output is.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     Human,
-    /// For machines: one JSON object per line.
+    /// One JSON object per line.
     Json,
 }

@@ -1,4 +1,4 @@
-//! One file per command: its arguments, and the function that runs it.
+//! One module per command, with its arguments and the function that runs it.
 
 pub mod calibrate;
 pub mod cause;

@@ -1,3 +1,3 @@
-//! Released items that have moved.
+//! Re-exports of released items that have moved to other crates.
 
 pub use host::text::quoted;

@@ -1,5 +1,5 @@
-//! Parses the command line and calls the command. To add a command, add its variant and its arm here, and its
-//! name to a group in `help`.
+//! Parses the command line and calls the command. To add a command, add its variant and its match
+//! arm here, and add its name to a group in `help`.
 
 use std::path::Path;
 
@@ -17,75 +17,75 @@ use crate::commands::{
 };
 use crate::help;
 
-/// Everything that was typed.
+/// The parsed command line.
 #[derive(Debug, Parser)]
 #[command(name = "cargo wavetank", bin_name = "cargo wavetank", version)]
 struct Arguments {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     command: Option<Command>,
 }
 
-/// What to do.
+/// The available commands.
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// What there is to see, each storm beside its cure; also without a command.
+    /// Run a demo of failures and their fixes (the default command).
     Tour(tour::Tour),
-    /// Outages that others have published, by symptom: each told again, beside its cure.
+    /// Browse published outages by symptom, and simulate them with and without their fixes.
     Incidents(incidents::Args),
-    /// Put a program as it is into the stock storm, and see what breaks.
+    /// Test an unmodified program under crashes, power loss, and disk and network faults.
     Storm(storm::Args),
-    /// Whether a program's system calls have answers, before anything starts.
+    /// List the unsupported syscalls that a program may make, without running it.
     CheckProgram(check_program::Args),
-    /// The words there are: scenarios, studies, nodes, workloads, faults, checks, plants, measures.
+    /// List scenarios, studies, nodes, workloads, faults, checks, injected bugs and metrics.
     List(list::List),
-    /// What a word means, and its parameters.
+    /// Describe a name or term, and its parameters.
     Explain(explain::Args),
-    /// A scenario with every value in force and where it comes from.
+    /// Print a scenario's effective settings and where each comes from.
     Show(show::Show),
-    /// Run a scenario under one seed and tell its story.
+    /// Run a scenario with one seed and print its timeline.
     Run(run::Run),
-    /// Run each seed three times, once in a perturbed process; the runs must be the same.
+    /// Check determinism: run a seed three times, once in a perturbed process.
     Verify(verify::Verify),
-    /// Where two runs part: the first event that differs, host by host.
+    /// Show the first event at which two runs diverge, per host.
     Diff(diff::Args),
-    /// How things stand at an instant: tasks, files, links, and what each node said last.
+    /// Show tasks, files, links and each node's latest events at a given time.
     State(state::Args),
-    /// From which instant on a failing seed was bound to fail.
+    /// Find the point in time after which a seed's failure was inevitable.
     Cause(cause::Args),
-    /// Search for a smaller plan that fails as a seed does.
+    /// Reduce a failing seed to a smaller fault plan with the same failure.
     Shrink(shrink::Shrink),
-    /// Run a scenario, or all of them, under many seeds.
+    /// Run one scenario, or all of them, with many seeds.
     Sweep(sweep::Args),
-    /// Put the shards of a sweep together and sum them up.
+    /// Combine the shards of a sweep and summarise the results.
     Merge(merge::Merge),
-    /// Search for each planted defect, and count the seeds until it is caught.
+    /// Measure how many seeds it takes to catch each injected bug.
     Plants(plants::Args),
-    /// Whether histories that were recorded elsewhere could have happened.
+    /// Check recorded histories (such as Jepsen's) for linearizability or other consistency.
     Judge(judge::Judge),
-    /// Measure a disk, links to peers and timers, and write a profile of them.
+    /// Measure your disk, network and timers, and write a hardware profile.
     Probe(probe::Args),
-    /// Which heartbeat and election time-out hold on your machines, and at what price.
+    /// Recommend a heartbeat interval and election timeout for your hardware.
     Tune(tune::Args),
-    /// Run the same load and the same kill -9 for real and in simulation, side by side.
+    /// Compare a real and a simulated cluster under the same workload and leader kills.
     Compare(compare::Args),
-    /// Ask a scenario one question under many settings: a table, a recommendation, a map.
+    /// Run a scenario over a grid of settings; get a table, a recommendation and a heat map.
     Study(study::Args),
-    /// What a report says beside what scenarios come to, row by row.
+    /// Compare the figures in published reports with simulated results.
     Reproduce(reproduce::Args),
-    /// Generate results/, or compare it with what would be generated.
+    /// Regenerate results/, or check that it is up to date.
     #[command(alias = "bless")]
     UpdateResults(update_results::Args),
-    /// Measure what pieces of node code cost on this machine.
+    /// Measure the CPU cost of node operations on this machine.
     Calibrate(calibrate::Args),
     #[command(flatten)]
     Man(man::Man),
-    /// One run for `verify`, in a process of its own.
+    /// Run one seed in a separate process, for `verify`.
     #[command(hide = true)]
     Witness(witness::Witness),
 }
 
-/// Runs the command that the process was started with.
+/// Parses the process's arguments and runs the command.
 pub fn main(session: &Session) -> Result<i32, Error> {
     let program = session.registry.program();
     let command = Arguments::command();
@@ -134,7 +134,8 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Error> {
     }
 }
 
-/// Help and version are results; everything else that clap objects to is wrong usage.
+/// Prints a clap error and returns the exit code. Help and version go to stdout and succeed;
+/// anything else is a usage error.
 fn refuse(error: &clap::Error) -> i32 {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
@@ -155,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn help_names_exactly_the_commands_there_are() {
+    fn help_lists_exactly_the_visible_commands() {
         let command = Arguments::command();
         let visible = command.get_subcommands().filter(|c| !c.is_hide_set());
         let visible: BTreeSet<&str> = visible.map(|c| c.get_name()).collect();
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn help_begins_commands_as_the_program_is_started() {
+    fn help_uses_the_invoked_program_name() {
         let help = |program| help::help(program, &Arguments::command());
         assert!(help("cargo wavetank").contains("  cargo wavetank run snapshot_"));
         let other = help("cargo run -p mine --");

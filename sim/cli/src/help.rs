@@ -1,11 +1,11 @@
-//! The program's short help. Commands stand in it by what they are for, and a test holds that against the
-//! commands that exist.
+//! The top-level help, which lists the commands grouped by purpose. A test checks that the list is
+//! complete.
 //!
-//! Left out: the help of each command, which stands with its arguments.
+//! The help of each command is in the doc comments of its arguments.
 
 use clap::Command;
 
-/// Commands by what they are for; what each does, its own help says.
+/// The commands, grouped by purpose. Their descriptions come from clap.
 pub const GROUPS: [(&str, &[&str]); 7] = [
     ("First", &["tour", "incidents"]),
     ("Any program", &["storm", "check-program"]),
@@ -16,18 +16,19 @@ pub const GROUPS: [(&str, &[&str]); 7] = [
     ("Upkeep", &["update-results", "calibrate", "completions", "man"]),
 ];
 
-/// What the program does.
+/// The program's one-line description.
 pub const ABOUT: &str =
-    "Runs clusters of real node code in virtual time: one seed, one storm, the same every time.";
+    "A deterministic cluster simulator: runs real node code in virtual time, with injected faults.";
 
-/// How it ends.
+/// The description of the exit codes.
 pub const CODES: &str = "\
-Exit codes: 0 pass or shown, 1 safety, 2 liveness, 3 node panic, 4 not deterministic, 5 not shown,
-6 unknown or vacuous, 7 livelock or deadlock, 8 memory, time or a dead worker, 64 usage, 65 bad input file,
-74 input/output, 130 interrupted. Among several failures the lowest non-zero code wins.
+Exit codes: 0 passed or symptoms shown, 1 safety violation, 2 liveness violation, 3 node panic,
+4 nondeterminism, 5 symptoms not shown, 6 unknown or vacuous, 7 livelock or deadlock, 8 memory or
+time limit exceeded or worker died, 64 usage error, 65 invalid input file, 74 I/O error,
+130 interrupted. If there are several failures, the lowest non-zero code is used.
 ";
 
-/// For who has the project's own scenarios.
+/// Examples that use this repository's scenarios.
 const EXAMPLES: &str = "\
 Examples:
   cargo wavetank tour
@@ -36,18 +37,18 @@ Examples:
 
 ";
 
-/// The short help of a program that is started like this. Another program's scenarios are its own, so
-/// the examples go.
+/// Returns the top-level help for a binary that is invoked as `program`. The examples are shown
+/// only for `cargo wavetank`, because other binaries may have different scenarios.
 pub fn help(program: &str, command: &Command) -> String {
     let mut text = format!("{ABOUT}\n\nUsage: {program} [COMMAND] [OPTIONS]\n\n");
     for (group, names) in GROUPS {
         let line = |name: &&str| {
             let about = command.find_subcommand(name).and_then(|c| c.get_about());
-            format!("  {name:<15} {}\n", about.expect("a command has a sentence"))
+            format!("  {name:<15} {}\n", about.expect("every command has a description"))
         };
         let lines: String = names.iter().map(line).collect();
         text.push_str(&format!("{group}:\n{lines}\n"));
     }
     text.push_str(if program == "cargo wavetank" { EXAMPLES } else { "" });
-    text + &format!("`{program} help COMMAND` explains one of them.\n{CODES}")
+    text + &format!("Run `{program} help COMMAND` for more information on a command.\n\n{CODES}")
 }

@@ -1,13 +1,13 @@
 //! The command line: arguments and dispatch.
 //!
-//! Each command is one file in `commands` with its clap arguments and a function that returns an exit code. The function
-//! passes the arguments to a library, mostly `kernel`, and has `report` render the typed result. Results go to
-//! stdout and diagnostics to stderr.
+//! Each command is one file in `commands`, with its clap arguments and a function that returns an
+//! exit code. The function passes the arguments to a library, usually `kernel`, and renders the
+//! typed result with `report`. Results go to stdout and diagnostics to stderr.
 
 #[cfg(not(madsim))]
 compile_error!(
-    "the simulator needs `--cfg madsim`; build from the project's folder, where .cargo/config.toml \
-     sets it, and without RUSTFLAGS in the environment"
+    "the simulator must be built with `--cfg madsim`; build it inside the repository, where \
+     .cargo/config.toml sets this flag, and unset RUSTFLAGS"
 );
 
 mod args;
@@ -22,7 +22,7 @@ use kernel::outcome::exit;
 use kernel::registry::Registry;
 use kernel::session::Session;
 
-/// Runs the program with the words of this registry; the result is its exit code.
+/// Runs the command line with the components in `registry`, and returns the exit code.
 pub fn main(registry: Registry) -> i32 {
     let session = Session::new(kernel::run::leak(registry)).with_notes(report::progress::note);
     let served =

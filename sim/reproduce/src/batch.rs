@@ -8,7 +8,8 @@ use kernel::sweep::batch::{self, Counters, Order, Runs};
 use report::interrupt::Interrupt;
 use report::progress::{Progress, meanwhile};
 
-/// Runs all orders on `jobs` worker processes. Returns `None` if a signal came.
+/// Runs each order (a scenario and its seeds) on `jobs` worker processes. Returns `None` if
+/// interrupted.
 pub(crate) fn run_batch(
     session: &Session,
     name: &str,
@@ -19,7 +20,7 @@ pub(crate) fn run_batch(
     let total = orders.iter().map(|order| order.seeds.end - order.seeds.start).sum();
     let mut progress = Progress::runs(name, total);
     let counters = Counters::default();
-    // One run may take minutes, so the line does not wait for the next to end.
+    // A single run can take minutes, so the progress line is updated on a timer.
     let runs = meanwhile(
         || {
             progress.tick(
@@ -30,7 +31,7 @@ pub(crate) fn run_batch(
         || batch::run(session, orders, jobs, &|| interrupt.is_stopped(), &counters),
     );
     progress.clear();
-    // An error also stops whatever else this program runs.
+    // An error also stops any other batches in this process.
     interrupt.stop().fetch_or(runs.is_err(), Ordering::SeqCst);
     runs
 }

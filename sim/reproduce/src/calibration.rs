@@ -1,8 +1,9 @@
-//! Measures what pieces of node code cost on this machine.
+//! Measures the CPU cost of node operations on this machine.
 //!
-//! Each piece runs on a real host and is repeated until a round lasts 2 ms. The rounds of all pieces are
-//! interleaved, so a slow period of the machine affects them equally. The cost of a kind of work is a line
-//! through the medians of its sizes.
+//! A benchmark is one kind of work at one input size. It runs on a real host and is repeated until
+//! a round lasts 2 ms. The rounds of all benchmarks are interleaved, so a temporary slowdown of the
+//! machine affects them equally. The cost of a kind of work is a linear fit through the medians at
+//! its sizes.
 //!
 //! Not modelled: cold caches and a busy machine.
 

@@ -1,7 +1,8 @@
-//! Published outages that scenarios reenact, found by symptom.
+//! Finds published outages by symptom, and runs the scenarios that reproduce them.
 //!
-//! Listing them runs nothing unless [`Query::run`] is set: the symptoms in the list are those that the scenario
-//! must show in a sweep. A single incident is always run, beside its cure.
+//! Listing incidents runs nothing unless [`Query::run`] is set: the listed symptoms are those that
+//! the scenario must show in a sweep. An incident that is selected by name is always run, with and
+//! without its fix.
 //!
 //! Not modelled: scale. A threshold that suits a run of seconds may not suit an outage of hours.
 

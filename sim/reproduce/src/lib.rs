@@ -1,13 +1,14 @@
-//! Commands that compare the simulator with the outside world, and record what it finds.
+//! Commands that compare the simulator with real-world data, and record the results.
 //!
-//! - [`published`] puts the figures of published reports beside simulated ones.
+//! - [`published`] compares the figures in published reports with simulated ones.
 //! - [`results`] generates and checks the `results/` directory.
 //! - [`calibration`] measures the CPU cost of node code on this machine.
 //! - [`bug_search`] counts the seeds that a sweep needs to catch each injected bug.
 //! - [`incidents`] finds published outages by symptom and runs their scenarios.
 //!
-//! Each takes a plain config and returns a typed result, which separate functions render. Long work shows its
-//! progress on stderr. This crate serves the command line; its interface may change with any version.
+//! Each takes a plain config and returns a typed result, which separate functions render.
+//! Long-running work shows its progress on stderr. This crate exists for the command line, and its
+//! API may change in any version.
 
 mod batch;
 pub mod bug_search;

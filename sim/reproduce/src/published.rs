@@ -1,12 +1,14 @@
-//! The figures of published reports beside simulated ones.
+//! Compares the figures in published reports with simulated ones.
 //!
-//! A scenario claims rows of a report. Each scenario that claims a row, or that a row names, runs under its
-//! `claim_seeds`, and the rows are scored as [`kernel::claims::accept`] defines. All claims are audited before the
-//! first run: a constant that was fitted on a row that does not exist is a data error.
+//! A row is one figure in a report. A scenario *claims* a row with a `[[claim]]` table. Each
+//! scenario that claims a row, or that a row refers to, runs with its `claim_seeds`, and the rows
+//! are scored as [`kernel::claims::accept`] defines. All claims are validated before the first run:
+//! for example, a constant that was fitted on a nonexistent row is a data error.
 //!
-//! A row outside its interval, or a broken order, is a finding and not a failure. Only runs fail, with the exit
-//! code that a sweep of their scenario would give. A scaled-down scenario runs at full scale unless
-//! [`Config::scaled`] is set; fits and sensitivities always use the scaled-down model.
+//! A row outside its interval, or an order that does not hold, is a result and not a failure. Only
+//! failed runs affect the exit code, as they would in a sweep. A scaled-down scenario runs at full
+//! scale unless [`Config::scaled`] is set. Fitting and sensitivity analysis always use the
+//! scaled-down size.
 
 mod fit;
 mod json;

@@ -1,8 +1,9 @@
 //! Generates the `results/` directory, or checks that it is up to date.
 //!
-//! It has a page for each scenario with `[shows]` or `[measure]`, for each published report and for each study,
-//! and an index. No file depends on the wall clock or on the machine, so a check compares them byte by byte.
-//! Digests are masked, because they change with every change of code.
+//! It has a page (a text or Markdown file) for each scenario with `[shows]` or `[measure]`, for
+//! each published report and for each study, plus an index. No file depends on the wall clock or on
+//! the machine, so `--check` compares them byte by byte. Digests are masked, because any code
+//! change alters them.
 
 mod diff;
 mod directory;

@@ -1,4 +1,5 @@
-//! The flags that change a run besides its seed, which `run`, `sweep`, `shrink` and others share.
+//! Flags that modify a run: overrides, injected bugs, plans and so on. `run`, `sweep`, `shrink` and
+//! other commands share them.
 
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -9,55 +10,59 @@ use kernel::changes::Changes;
 
 use super::values::setting;
 
-/// What changes a run besides its seed.
+/// The flags that modify a run.
 #[derive(Clone, Debug, Default, Args)]
 struct ChangeFlags {
-    /// Another value for a key that `show` prints, or its last part if unambiguous; several may follow.
+    /// Override one or more scenario settings. KEY is a key that `show` prints, or its last part if
+    /// that is unique.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
     pub sets: Vec<(String, String)>,
-    /// A plan file that replaces the scenario's faults; its seed, injected bugs and settings apply too.
+    /// Replay the faults in a plan file instead of the scenario's, with the plan's seed, injected
+    /// bugs and settings.
     #[arg(long, value_name = "FILE")]
     pub plan: Option<PathBuf>,
-    /// Ignore the injected bugs, settings, muted checks and interleaving that the plan was recorded with.
+    /// Use only the plan's faults; ignore its injected bugs, settings, muted checks and
+    /// interleaving.
     #[arg(long, requires = "plan")]
     pub faults_only: bool,
-    /// Plant a defect; may be given several times.
-    #[arg(long = "plant", value_name = "WORD")]
+    /// Enable an injected bug (repeatable).
+    #[arg(long = "plant", value_name = "BUG")]
     pub plants: Vec<String>,
-    /// Leave a check out; may be given several times.
+    /// Disable a check (repeatable).
     #[arg(long = "mute", value_name = "CHECK")]
     pub mute: Vec<String>,
-    /// Another interleaving of the same tasks, and nothing else.
+    /// Select a different task interleaving; everything else about the seed stays the same.
     #[arg(long, alias = "weave", value_name = "M", default_value_t = 0)]
     pub interleaving: u64,
-    /// The seed's run up to an instant, and other draws from there on: a time and the branch's number.
+    /// Follow the seed up to TIME, then make different random choices; N selects the branch.
     #[arg(long, value_name = "TIME:N", value_parser = Branch::parse)]
     pub branch: Option<Branch>,
     #[command(flatten)]
     pub checks: CheckFlags,
 }
 
-/// Shorthands for keys of `[check]`.
+/// Shorthands for keys in a scenario's `[check]` table.
 #[derive(Clone, Debug, Default, Args)]
 pub struct CheckFlags {
-    /// What the operations that clients print mean: a model of `judge`, such as set or list-append [default:
-    /// inferred from the operations].
+    /// The data model for checking client operations, such as set or list-append; see `help judge`
+    /// [default: inferred from the operations].
     #[arg(long, value_name = "MODEL")]
     pub model: Option<String>,
-    /// Check the clients' history for this in the place of linearizability: serializable, snapshot-isolation,
-    /// read-committed or eventual.
+    /// Check the client history at this level instead of linearizability: serializable,
+    /// snapshot-isolation, read-committed or eventual.
     #[arg(long, value_name = "LEVEL")]
     pub consistency: Option<String>,
-    /// Do not check `linearizable`: for systems that do not promise fresh reads.
+    /// Disable the `linearizable` check, for systems that allow stale reads.
     #[arg(long, conflicts_with = "consistency")]
     pub allow_stale_reads: bool,
-    /// What happens to all nodes at once before clients read back [default: power_loss].
+    /// The fault injected on all nodes at once before clients read their data back [default:
+    /// power_loss].
     #[arg(long, value_name = "FAULT", value_parser = ["power_loss", "crash", "none"])]
     pub final_fault: Option<String>,
 }
 
 impl CheckFlags {
-    /// The keys of `[check]` with their values.
+    /// Returns each `[check]` key with the value of its flag, if given.
     pub fn settings(&self) -> [(&'static str, Option<String>); 3] {
         [
             ("model", self.model.clone()),
@@ -67,7 +72,7 @@ impl CheckFlags {
     }
 }
 
-/// The [`Changes`] that the flags stand for, with the settings of `--plan` applied.
+/// The [`Changes`] parsed from the flags, with the settings of `--plan` applied.
 #[derive(Clone, Debug, Default)]
 pub struct ChangeArgs(pub Changes);
 

@@ -1,37 +1,40 @@
-//! The flags with which `sweep`, `storm` and `merge` write reports for a CI job.
+//! The CI reporting flags of `sweep`, `storm` and `merge`.
 
 use std::path::PathBuf;
 
 use kernel::sweep::{Policy, Tolerance};
 use report::sweep::{Files, Findings};
 
-/// Options of `sweep`, `storm` and `merge`.
+/// Flags that write CI reports and track known failures.
 #[derive(Clone, Debug, Default, clap::Args)]
-#[command(next_help_heading = "For CI")]
+#[command(next_help_heading = "CI options")]
 #[group(id = "findings")]
 pub struct FindingsArgs {
-    /// Write JUnit's XML: a case for each kind of failure, and one for the seeds that passed.
+    /// Write a JUnit XML report, with one test case per kind of failure and one for the passing
+    /// seeds.
     #[arg(long, value_name = "FILE.xml")]
     pub junit: Option<PathBuf>,
-    /// Write each kind of failure with its reason and its command, as Markdown.
+    /// Write a Markdown summary of each kind of failure, with its reason and a command to reproduce
+    /// it.
     #[arg(long, value_name = "FILE.md")]
     pub markdown: Option<PathBuf>,
-    /// Write the seeds that failed, one a line, for --seeds-from.
+    /// Write the failing seeds to a file, one per line, for use with --seeds-from.
     #[arg(long, value_name = "FILE")]
     pub failed_seeds: Option<PathBuf>,
-    /// Kinds of failures that were seen before, by class, check and place; a file that is not there has none.
+    /// Read known failures, identified by class, check and message, from a file; a missing file
+    /// counts as empty.
     #[arg(long, value_name = "FILE")]
     pub known: Option<PathBuf>,
-    /// Fail over no seed whose kind of failure is known.
+    /// Fail only on failures that are not in the --known file.
     #[arg(long, requires = "known")]
     pub new_only: bool,
-    /// Write this sweep's kinds of failures into the file of --known, in the place of its scenario's.
+    /// Record this sweep's failures in the --known file, replacing the entries for this scenario.
     #[arg(long, requires = "known")]
     pub remember: bool,
 }
 
 impl FindingsArgs {
-    /// The files that the flags name.
+    /// Returns the files to read and write.
     pub fn files(&self) -> Files {
         Files {
             junit: self.junit.clone(),
@@ -42,7 +45,8 @@ impl FindingsArgs {
         }
     }
 
-    /// Which seeds fail the sweep, given the kinds that `findings` has read.
+    /// Returns the policy that decides which seeds fail the sweep, using the known failures in
+    /// `findings`.
     pub fn policy(&self, findings: &Findings, tolerance: Tolerance) -> Policy {
         let mut policy = Policy::default();
         policy.tolerance = tolerance;

@@ -1,4 +1,4 @@
-//! The flags with which `sweep` and `storm` run their seeds.
+//! Flags that control how `sweep` and `storm` run their seeds.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,36 +11,37 @@ use kernel::sweep::{Directory, Isolation, Resume, SweepConfig, Tolerance};
 
 use super::values::{share, size};
 
-/// How `sweep` and `storm` run their seeds.
+/// Flags for sharding, worker processes, resource limits and result storage.
 #[derive(Clone, Debug, Args)]
 pub struct Runner {
-    /// Only every N-th of them, from the I-th on: one of N machines. `merge` puts them together.
+    /// Run shard I of N: every Nth seed, starting with the Ith. Combine the shards with `merge`.
     #[arg(long, value_name = "I/N", value_parser = shard)]
     pub shard: Option<Shard>,
-    /// Worker processes [default: one for each core].
+    /// The number of worker processes [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Where results are kept, and resumed from [default: below target/, or ~/.local/state/wavetank].
+    /// The directory for storing and resuming results [default: under target/ or
+    /// ~/.local/state/wavetank].
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Only go on: refuse if there is no sweep to go on with, and begin none anew that is complete.
+    /// Only resume an existing sweep: fail if there is none, and do not rerun a complete one.
     #[arg(long)]
     pub resume: bool,
-    /// Memory that a worker process may hold; a seed that needs more fails.
+    /// The memory limit per worker process; a seed that exceeds it fails.
     #[arg(long, value_name = "SIZE", value_parser = size, default_value = "4GiB")]
     pub memory: Size,
     #[command(flatten)]
     pub tolerance: ToleranceArgs,
-    /// Wall time after which a seed without a result is ended [default: 60s; with programs, 1h].
+    /// The wall-clock timeout per seed [default: 60s; 1h for external programs].
     #[arg(long, hide = true, value_parser = host::unit::parse_duration)]
     pub patience: Option<Duration>,
-    /// Write what failed as a page to look at: one file that needs no network.
+    /// Write a self-contained HTML report of the failures.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
 }
 
 impl Runner {
-    /// A sweep of `scenario` in worker processes, as these flags configure it.
+    /// Returns the config for a sweep of `scenario` in worker processes.
     pub fn config(&self, scenario: &str) -> SweepConfig {
         let mut config = SweepConfig::new(scenario);
         config.shard = self.shard.unwrap_or_default();
@@ -54,14 +55,16 @@ impl Runner {
     }
 }
 
-/// How many seeds may end without a verdict.
+/// Flags that limit how many seeds may be inconclusive.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct ToleranceArgs {
-    /// Share of seeds whose verdict may be `unknown` without failing the sweep.
-    #[arg(long, value_name = "SHARE", value_parser = share, default_value = "1%")]
+    /// The fraction of seeds (`1%` or `0.01`) that may have the verdict `unknown` without failing
+    /// the sweep.
+    #[arg(long, value_name = "FRACTION", value_parser = share, default_value = "1%")]
     pub unknown_max: Ratio,
-    /// Share of seeds that may be `vacuous` without failing the sweep, rounded up to a whole seed.
-    #[arg(long, value_name = "SHARE", value_parser = share, default_value = "10%")]
+    /// The fraction of seeds that may be `vacuous` (test nothing) without failing the sweep,
+    /// rounded up to a whole seed.
+    #[arg(long, value_name = "FRACTION", value_parser = share, default_value = "10%")]
     pub vacuous_max: Ratio,
 }
 

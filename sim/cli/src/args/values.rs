@@ -1,18 +1,21 @@
-//! Parsers of flag values. A seed is a decimal or `0x` number; seeds are a half-open range `A..B`.
+//! Parsers for flag values. A seed is a decimal or `0x` number, and a seed range is half-open:
+//! `A..B`.
 
 use host::unit::{Ratio, Size};
 pub use kernel::changes::parse_setting as setting;
 pub use kernel::seeds::{seed, seeds};
 
-/// Parses a size from 64 MiB up: less is not enough to begin with.
+/// Parses a memory limit of at least 64 MiB. A worker cannot start with less.
 pub fn size(text: &str) -> Result<Size, String> {
     match host::unit::parse_size(text)? {
-        Size(bytes) if bytes < 64 << 20 => Err(format!("`{text}` is too little; from 64MiB up")),
+        Size(bytes) if bytes < 64 << 20 => {
+            Err(format!("`{text}` is too small; the minimum is 64MiB"))
+        }
         size => Ok(size),
     }
 }
 
-/// Parses a share of the seeds.
+/// Parses a fraction of the seeds, such as `10%` or `0.1`.
 pub fn share(text: &str) -> Result<Ratio, String> {
     host::unit::parse_ratio(text)
 }
@@ -38,13 +41,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_range_panics(text in ".{0,30}") {
+        fn parsers_never_panic(text in ".{0,30}") {
             let _ = seeds(&text);
             let _ = setting(&text);
         }
 
         #[test]
-        fn every_range_survives_printing(a in 0..u64::MAX, n in 1u64..1_000_000) {
+        fn formatted_range_round_trips(a in 0..u64::MAX, n in 1u64..1_000_000) {
             let range = a..a.saturating_add(n);
             prop_assert_eq!(seeds(&format!("{}..{}", range.start, range.end)), Ok(range));
         }

@@ -1,6 +1,7 @@
-//! `calibrate`: prints what pieces of node code cost on this machine.
+//! `calibrate`: measures and prints the CPU cost of node operations on this machine.
 //!
-//! It writes a file only with `--out`, so results depend on the committed costs and not on the machine.
+//! It writes a file only with `--out`, so simulation results depend on the committed costs and not
+//! on the machine.
 
 use std::path::PathBuf;
 
@@ -14,20 +15,21 @@ use reproduce::calibration::{self, Config};
 
 use crate::args::Format;
 
-/// `calibrate`.
+/// The arguments of `calibrate`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also write a file of measured prices, called measured_*.toml, for profiles to take them from.
+    /// Also write the costs to a file that profiles can include; its name must match
+    /// measured_*.toml.
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// Rounds of each piece.
+    /// How many times to measure each operation.
     #[arg(long, value_name = "N", default_value_t = 101)]
     #[arg(value_parser = clap::value_parser!(u64).range(3..=10_001))]
     pub rounds: u64,
-    /// The day that the file names, as YYYY-MM-DD [default: that of SOURCE_DATE_EPOCH, else today].
+    /// The date to record, as YYYY-MM-DD [default: from SOURCE_DATE_EPOCH, or today].
     #[arg(long, value_name = "DATE", value_parser = date)]
     pub date: Option<String>,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
@@ -35,8 +37,8 @@ pub struct Args {
 /// Measures and prints the costs.
 pub fn calibrate(session: &Session, args: &Args) -> Result<i32, Error> {
     if cfg!(debug_assertions) {
-        let text = "this program is built without optimisation, and would measure that; `calibrate` needs a \
-                    release build";
+        let text =
+            "`calibrate` needs a release build; this debug build would measure unoptimised code";
         return Err(Error::usage(text));
     }
     if let Some(path) = &args.out {
@@ -50,7 +52,7 @@ pub fn calibrate(session: &Session, args: &Args) -> Result<i32, Error> {
     });
     if let Some(path) = &args.out {
         write_atomically(path, &calibration::profile(&costs, session.registry.program()))?;
-        err(&format!("written to {}\n", path.display()));
+        err(&format!("costs written to {}\n", path.display()));
     }
     Ok(exit::OK)
 }
@@ -62,7 +64,9 @@ fn date(text: &str) -> Result<String, String> {
     let part = |range| text.get(range).and_then(|t: &str| t.parse::<u32>().ok()).unwrap_or(0);
     let fits = text.len() == 10 && text.chars().enumerate().all(shape);
     if !fits || !(1..=12).contains(&part(5..7)) || !(1..=31).contains(&part(8..10)) {
-        return Err(format!("`{text}` is not a day; write for example 2026-01-31"));
+        return Err(format!(
+            "`{text}` is not a valid date; expected YYYY-MM-DD, such as 2026-01-31"
+        ));
     }
     Ok(text.to_string())
 }
@@ -72,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_are_days() {
+    fn malformed_dates_are_rejected() {
         assert_eq!(date("2026-11-20").as_deref(), Ok("2026-11-20"));
         for wrong in
             ["2026-13-01", "2026-1-1", "20261120", "2026-11-00", "2026-11-200", "ä026-11-2"]

@@ -1,7 +1,7 @@
-//! `cause SCENARIO --seed N`: finds the instant after which a failing seed was bound to fail.
+//! `cause SCENARIO --seed N`: finds the point in time after which a seed's failure was inevitable.
 //!
-//! After an interrupt, or when `--budget` runs out, the output has the instants measured so far and says
-//! that the search is incomplete.
+//! After an interrupt, or when `--budget` runs out, the output shows the points measured so far and
+//! notes that the search is incomplete.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,29 +20,29 @@ use report::terminal::out;
 
 use crate::args::{ChangeArgs, Format, seed};
 
-/// `cause`.
+/// The arguments of `cause`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// A scenario's name, or a path that ends in .toml.
+    /// A scenario name, or the path of a .toml file.
     pub scenario: String,
-    /// The seed [default: that of --plan, else MADSIM_TEST_SEED, else 0].
+    /// The seed [default: from --plan, else MADSIM_TEST_SEED, else 0].
     #[arg(long, value_parser = seed)]
     pub seed: Option<u64>,
-    /// Branches from each instant.
+    /// How many reruns with different random choices to branch from each point in time.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = number().range(1..=9_999))]
     pub branches: u64,
-    /// Instants of the first ladder, and of each finer one around the knee.
+    /// How many points in time to test in each round.
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = number().range(2..=100))]
     pub rungs: u64,
-    /// How many ladders.
+    /// How many rounds to run; each narrows the interval in which the failure rate rises.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = number().range(1..=20))]
     pub rounds: u64,
-    /// Begin no instant after this time on the wall.
+    /// Stop testing new points after this much wall-clock time.
     #[arg(long, value_name = "TIME", default_value = "120s", value_parser = parse_duration)]
     pub budget: Duration,
     #[command(flatten)]
     pub changes: ChangeArgs,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
@@ -51,7 +51,7 @@ fn number() -> clap::builder::RangedU64ValueParser<u64> {
     clap::value_parser!(u64)
 }
 
-/// Looks for the cause of a failing seed.
+/// Reruns a failing seed, searches for when its failure became inevitable, and prints the result.
 pub fn cause(session: &Session, args: &Args) -> Result<i32, Error> {
     let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
     let options = session.options(&scenario, args.seed, &args.changes, Trace::Short)?;
@@ -64,7 +64,7 @@ pub fn cause(session: &Session, args: &Args) -> Result<i32, Error> {
     config.budget = args.budget;
     let Some(result) = find(session, &scenario, &options, &outcome, &config, &interrupt)? else {
         let text = format!(
-            "seed {} of {} violates nothing: there is nothing to explain",
+            "seed {} of {} violates no check; `cause` needs a failing seed",
             options.seed, scenario.name
         );
         return Err(Error::usage(text));
@@ -77,7 +77,7 @@ pub fn cause(session: &Session, args: &Args) -> Result<i32, Error> {
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }
 
-/// [`kernel::cause::find`] with a progress line.
+/// Calls [`kernel::cause::find`] and shows a progress line.
 pub fn find(
     session: &Session,
     scenario: &Arc<Scenario>,

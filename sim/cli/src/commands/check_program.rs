@@ -1,6 +1,6 @@
-//! `check-program PROGRAM`: whether a program can run on a simulated host, before anything starts: which of
-//! the system calls that it and its libraries may make have no answer. What is found there is a hint, for a
-//! program often does without; a run says what was really asked for.
+//! `check-program PROGRAM`: lists the unsupported syscalls that a program and its libraries may
+//! make, without running it. The result is only a hint, because programs often work without those
+//! syscalls. A run reports the ones that were really made.
 
 use kernel::error::Error;
 use kernel::outcome::exit;
@@ -8,18 +8,18 @@ use report::terminal::out;
 
 use crate::args::Format;
 
-/// `check-program`.
+/// The arguments of `check-program`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
-    /// A program's name or path; a script counts as its interpreter.
+    /// The program's name or path; for a script, its interpreter is checked.
     #[arg(value_name = "PROGRAM")]
     pub program: String,
 }
 
-/// Inspects a program; the exit code is 5 if something has no answer.
+/// Inspects a program. The exit code is 5 if it may make an unsupported syscall.
 pub fn check_program(args: &Args) -> Result<i32, Error> {
     let path = programs::find(&args.program).map_err(Error::usage)?;
     let findings = programs::inspect(&path).map_err(Error::data)?;

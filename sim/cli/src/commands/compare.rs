@@ -1,4 +1,4 @@
-//! `compare`: runs [`tune::compare`], and prints real and simulated figures side by side.
+//! `compare`: runs [`tune::compare`], and prints real and simulated metrics side by side.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,65 +16,70 @@ use tune::systems::{self, System};
 use crate::args::machine::{LoadArgs, time_within};
 use crate::args::{Format, setting};
 
-/// `compare`.
+/// The arguments of `compare`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "It takes about eight minutes, on a machine that does nothing else. Exit code 5: a figure \
-                        is off by more than its aim."
+    after_help = "Takes about eight minutes and needs an otherwise idle machine. Exits with 5 if a \
+         simulated metric differs from the real one by more than its tolerance."
 )]
 pub struct Args {
-    /// A folder for the members' logs; nothing stays in it [default: below target/, or ~/.local/state].
+    /// A scratch directory for the members' logs, cleaned up afterwards [default: under target/ or
+    /// ~/.local/state].
     pub dir: Option<PathBuf>,
-    /// Predict from this profile, and measure nothing.
+    /// Simulate with this profile instead of measuring this machine.
     #[arg(long, value_name = "NAME|PATH")]
     pub profile: Option<String>,
     #[command(flatten)]
     pub load: LoadArgs,
-    /// Set the store up as `tune` does for this system: store, etcd, consul, nomad, kraft, tikv.
+    /// Configure the store like this system, as `tune` does: store, etcd, consul, nomad, kraft,
+    /// tikv.
     #[arg(long = "for", value_name = "SYSTEM", default_value = "store", value_parser = systems::named)]
     pub system: &'static System,
-    /// The members' settings: `heartbeat=100ms,election=1s`, or the system's own [default: its defaults].
+    /// The members' settings, as `heartbeat=100ms,election=1s` or with the system's own keys
+    /// [default: the system's defaults].
     #[arg(long, value_name = "KEY=VALUE,...", value_parser = setting, value_delimiter = ',')]
     #[arg(allow_hyphen_values = true)]
     pub now: Vec<(String, String)>,
-    /// Runs each way, 2 to 100.
+    /// The number of real runs, and of simulated runs, 2 to 100.
     #[arg(long, value_name = "N", default_value_t = 5)]
     #[arg(value_parser = clap::value_parser!(u64).range(2..=100))]
     pub runs: u64,
-    /// How long each run writes before the first kill, 1s to 10min.
+    /// How long each run writes before the first leader is killed, 1s to 10min.
     #[arg(long, value_name = "TIME", default_value = "8s", value_parser = time_within::<1_000, 600_000>)]
     pub steady: Duration,
-    /// Leaders that are killed in each run, 1 to 100: with few, split votes decide the figures.
+    /// The number of leaders to kill in each run, 1 to 100; with only a few, split votes dominate
+    /// the results.
     #[arg(long, value_name = "N", default_value_t = 12)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
     pub kills: u32,
-    /// The first change: each sync takes so much longer, up to 100ms; 0ms leaves it out.
+    /// Also compare with this much latency added to each fsync, up to 100ms; 0ms skips this step.
     #[arg(long, value_name = "TIME", default_value = "8ms", value_parser = time_within::<0, 100>)]
     pub slower_syncs: Duration,
-    /// The second: each way over a link takes so much longer, up to 90ms; 0ms leaves it out.
+    /// Also compare with this much one-way latency added to each link, up to 90ms; 0ms skips this
+    /// step.
     #[arg(long, value_name = "TIME", default_value = "20ms", value_parser = time_within::<0, 90>)]
     pub slower_links: Duration,
-    /// What is between real members [default: namespaces where they can be had].
+    /// How the real members are connected [default: namespaces, if available].
     #[arg(long, value_enum)]
     pub links: Option<LinksArg>,
-    /// Write the tables as a page to look at: one file that needs no network.
+    /// Write the tables as a self-contained HTML report.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
 
-/// How members reach each other.
+/// The network between the real members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum LinksArg {
-    /// A network namespace for each, on one bridge.
+    /// One network namespace per member, joined by a bridge.
     Namespaces,
-    /// Ports of 127.0.0.1.
+    /// Ports on 127.0.0.1.
     Loopback,
 }
 
-/// Runs both ways, and prints them side by side.
+/// Runs the real and the simulated cluster, and prints their metrics side by side.
 pub fn compare(session: &Session, args: &Args) -> Result<i32, Error> {
     args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
     let config = CompareConfig {
@@ -100,10 +105,10 @@ pub fn compare(session: &Session, args: &Args) -> Result<i32, Error> {
     let interrupted = interrupt.came();
     if interrupted {
         if result.is_empty() {
-            err("interrupted before the first table was done\n");
+            err("interrupted before the first table was complete\n");
             return Ok(exit::INTERRUPTED);
         }
-        err("interrupted; these are the tables that were done\n");
+        err("interrupted; showing the completed tables\n");
     }
     if let Some(path) = &args.report {
         result.layout().write(path)?;

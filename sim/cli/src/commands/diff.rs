@@ -14,21 +14,21 @@ use report::terminal::out;
 
 use crate::args::{ChangeArgs, Format, seed};
 
-/// `diff`.
+/// The arguments of `diff`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Each of A and B is SCENARIO@SEED or a trace file (run --keep-trace); --set, --plan, --plant, --mute,
---interleaving and --branch belong to the one that they follow. Exits 0 if the runs are the same, 4 if they
-part.
+A and B are each SCENARIO@SEED or a trace file from `run --keep-trace`. --set, --plan, --plant,
+--mute, --interleaving and --branch apply to the run that they follow. Exits with 0 if the runs are
+identical, and with 4 if they diverge.
 
   cargo wavetank diff swarm@7 swarm@7 --interleaving 1")]
 pub struct Args {
-    /// A, its options, B, its options.
+    /// The two runs, each followed by its own options: A [OPTIONS] B [OPTIONS].
     #[arg(required = true, num_args = 2.., trailing_var_arg = true, allow_hyphen_values = true)]
     pub words: Vec<String>,
 }
 
-/// One of the two, as it was typed.
+/// The arguments of one of the two runs.
 #[derive(Debug, Parser)]
 #[command(no_binary_name = true)]
 struct Typed {
@@ -50,7 +50,8 @@ pub fn diff(session: &Session, args: &Args) -> Result<i32, Error> {
     Ok(result.exit_code())
 }
 
-/// The words of A and those of B: options belong to what they follow.
+/// Splits the arguments into those of run A and those of run B. An option belongs to the run before
+/// it.
 fn split(words: &[String]) -> Result<[Typed; 2], Error> {
     let mut sides: Vec<Vec<&String>> = Vec::new();
     let mut rest = words.iter();
@@ -69,7 +70,7 @@ fn split(words: &[String]) -> Result<[Typed; 2], Error> {
         }
         sets = word == "--set";
         let Some(side) = sides.last_mut() else {
-            return Err(Error::usage(format!("`{word}` stands before the run that it belongs to")));
+            return Err(Error::usage(format!("`{word}` must follow the run that it applies to")));
         };
         side.push(word);
         if !word.contains('=') {
@@ -78,7 +79,9 @@ fn split(words: &[String]) -> Result<[Typed; 2], Error> {
     }
     let count = sides.len();
     let sides: [Vec<&String>; 2] = sides.try_into().map_err(|_| {
-        Error::usage(format!("diff compares two runs; here are {count}: A [OPTIONS] B [OPTIONS]"))
+        Error::usage(format!(
+            "diff needs exactly two runs, but got {count}; usage: diff A [OPTIONS] B [OPTIONS]"
+        ))
     })?;
     let [a, b] = sides.map(|words| {
         Typed::try_parse_from(words).map_err(|e| {
@@ -112,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn options_belong_to_the_run_that_they_follow() {
+    fn options_apply_to_the_preceding_run() {
         let [a, b] = split(&words("swarm@7 --plant x --set k=v swarm@8 --interleaving=2")).unwrap();
         assert_eq!(
             (a.changes.plants.clone(), a.changes.sets.len(), a.changes.interleaving),

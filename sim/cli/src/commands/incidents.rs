@@ -1,4 +1,4 @@
-//! `incidents`: lists published outages by symptom, or prints the page of one.
+//! `incidents`: lists published outages by symptom, or shows one in detail.
 
 use std::path::PathBuf;
 
@@ -10,22 +10,22 @@ use reproduce::incidents::{self, Query};
 
 use crate::args::{Format, seed};
 
-/// `incidents`.
+/// The arguments of `incidents`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// An incident, to read its page; or words of a symptom or a system, to list those that have them.
+    /// The name of an incident to show in detail, or keywords to search symptoms and systems for.
     pub words: Vec<String>,
-    /// Run each illness and its cure, and list what was measured.
+    /// Run each incident with and without its fix, and list the measured values.
     #[arg(long)]
     pub run: bool,
-    /// List those whose symptoms your measures bear out: a line of `run --format json`, or lines such as
-    /// `no_ack_max = "40s"`.
+    /// List the incidents that match your own metrics. FILE holds the output of
+    /// `run --format json`, or lines such as `no_ack_max = "40s"`.
     #[arg(long, value_name = "FILE")]
     pub like: Option<PathBuf>,
-    /// The seed of all runs.
+    /// The seed for all runs.
     #[arg(long, value_parser = seed, default_value_t = 0)]
     pub seed: u64,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
@@ -43,7 +43,7 @@ pub fn incidents(session: &Session, args: &Args) -> Result<i32, Error> {
     match args.format {
         Format::Json => {
             out(&incidents::json(&matches));
-            // The line already says why its incident could not be run.
+            // The JSON line already contains the error, so only its exit code is needed.
             matches.into_exit_code().or_else(|error| Ok(error.code))
         }
         Format::Human => {

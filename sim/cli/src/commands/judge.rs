@@ -1,4 +1,4 @@
-//! `judge FILE...`: checks histories that were recorded elsewhere. Input that cannot be read is reported on
+//! `judge FILE...`: checks histories that were recorded elsewhere. Invalid input is reported on
 //! stderr with its position, and the rest is still checked.
 
 use std::path::PathBuf;
@@ -15,20 +15,21 @@ use report::terminal::{err, out};
 
 use crate::args::Format;
 
-/// What `judge --help` says beside its options.
+/// The text after the options in `judge --help`.
 const MORE: &str = "\
-Files are told by their content, and may be gzipped:
-  Jepsen's and Maelstrom's EDN   {:process 0, :type :invoke, :f :read, :value nil}, alone or in a list
-  their logs and history.txt     INFO jepsen.util - 0 :invoke :read nil
-  porcupine's test data          either of these
-  JSON events                    the same fields as in EDN, in objects alone or in an array
-  JSONL                          see below
+The file format is detected from the content. Files may be gzipped.
+  Jepsen and Maelstrom EDN    {:process 0, :type :invoke, :f :read, :value nil}, bare or in a list
+  their logs and history.txt  INFO jepsen.util - 0 :invoke :read nil
+  Porcupine test data         either of the above
+  JSON events                 the same fields as in EDN, as bare objects or in an array
+  JSONL                       see below
 
-What failed (:fail) did not happen. What timed out (:info) or never returned may take effect at any later
-time, or never. A read of nil found the value absent. For porcupine's convention say `--failed-cas
-mismatch`, for that of Knossos `--nil-read any`.
+A failed operation (:fail) had no effect. One that timed out (:info) or never returned may take
+effect at any later time, or never. A read of nil means that the value was absent. Use
+`--failed-cas mismatch` for Porcupine's convention, and `--nil-read any` for that of Knossos.
 
-The operations tell the model. `:key`, or values that are all [key value], tell objects apart.
+The model is inferred from the operations. Independent objects are identified by `:key`, or by
+values that all have the form [key value].
   register        read, write            cas-register   also cas [old new]
   kv              get, put, append, delete, cas, range [from to] -> [[key value]..]
   log             append, read           mutex          acquire, release
@@ -36,85 +37,94 @@ The operations tell the model. `:key`, or values that are all [key value], tell 
   kafka           send, poll, assign, subscribe
   multi-register  [[:read k v] [:write k v]..]
   list-append     [[:r k [v..]] [:append k v]..]        rw-register    [[:r k v] [:w k v]..]
-Transactions are checked for serializability, sets for lost elements, counters for their bounds, kafka for
-its anomalies, all others for linearizability. The verdict is `valid` where less than that was checked,
-and `unknown` if no operation succeeded. `--consistency durable` checks only that the reads marked :final?
-reflect every acknowledged write. An invocation with `:after N` follows the operation with `:index N`.
+Transactions are checked for serializability, sets for lost elements, counters for their bounds,
+kafka for the anomalies below, and all other models for linearizability. The verdict is `valid` if
+a property other than linearizability was checked, and `unknown` if no operation succeeded.
+`--consistency durable` checks only that the reads marked :final? reflect every acknowledged write.
+An invocation with `:after N` is ordered after the operation with `:index N`.
 
-JSONL says its model, first value and meaning of nil itself.
-A line is one history:
+In JSONL, each line is one history and declares its own model, initial value and meaning of nil:
   {id, model, init, nil_read: \"absent\"|\"any\", format?: 1,
    ops: [{id, client?, key?, f, in: [..], out?, call, ret|null, status: \"ok\"|\"fail\"|\"unknown\"}]}
 
-`call` and `ret` are positions in one total order of events. What never returned, or is `unknown`, may take
-effect at any later time or never; what is `fail` did not happen. `key` tells registers, keys, logs or
-topics of one history apart: all operations have one, or none has (but see kafka). `init` is the value
-before all operations, null for absent; where there are keys that of every key, or an object that tells it
-key by key. A null or missing `out` of an ok read is absent with nil_read \"absent\", the default, and
-says nothing with \"any\". Other answers that are missing say nothing. Other fields are refused.
+`call` and `ret` are positions in one total order of events. An operation that never returned or is
+`unknown` may take effect at any later time, or never; one with status `fail` had no effect. `key`
+identifies a register, key, log or topic. Either all operations have a `key` or none does (except
+for kafka, see below). `init` is the initial value, or null for absent. With keys, it is either the
+initial value of every key or an object with one value per key. If an ok read has a null or missing
+`out`, the value was absent (nil_read \"absent\", the default) or is unconstrained (\"any\"). Any
+other missing result is unconstrained. Unknown fields are rejected.
 
   register      read [] -> v, write [v]
   cas-register  also cas [old, new] -> bool
   kv            per key: get [] -> v, put [v], append [v]
-  log           append [v] -> position from 0 on, read [] -> [v..]
+  log           append [v] -> zero-based position, read [] -> [v..]
   kafka         send [partition, v] -> offset, poll [] -> [[partition, offset, v]..]
-  others        as above; `in` has the value, or is [old, new], [from, to] or the steps of a `txn`
+  others        as above; `in` holds the value, [old, new], [from, to] or the steps of a `txn`
 
-A kafka operation without `key` names partitions in full, \"topic/partition\": so a poll can bring records of
-several topics. If it names one just as an operation with `key` does, keys are those of records and tell
-nothing apart. A send that was told no offset answers null, or -1 as clients do.
+In kv, `append` concatenates strings and pushes to lists; an absent value counts as empty.
 
-`append` of kv concatenates strings and pushes to lists; what is absent is the empty one.
-A kafka history is violated by any of lost-write, duplicate, inconsistent-offsets, poll-skip,
-nonmonotonic-poll, nonmonotonic-send, unseen, unsent and beyond-end; as in Jepsen it should end with polls
-that drain its partitions, for `unseen` is a send that was acknowledged and that nobody ever polled, nor
-anything behind it. `unsent` is a record that was polled and that nobody had sent by then, `beyond-end` one
-at an offset that the log had not reached: a later send came to it, or to a lower one.
-After a poll of unknown outcome that client's next poll passes over nothing, but may not go back.
+A kafka operation without `key` names partitions in full, as \"topic/partition\", so one poll can
+return records from several topics. If it uses the same partition name as an operation with `key`,
+keys are treated as record keys and not as topics. A send that received no offset returns null, or
+-1 as Kafka clients do.
 
-`prefix_events` is the number of events of the shortest prefix that fails, `op` the operation whose return
-ends it; for unseen that is the last return of all.
+The kafka anomalies are lost-write, duplicate, inconsistent-offsets, poll-skip, nonmonotonic-poll,
+nonmonotonic-send, and:
+  unseen      a send was acknowledged, but neither its record nor any later one was ever polled
+  unsent      a record was polled before any client had sent it
+  beyond-end  a record was polled beyond the end of the log: a later send got that offset or a
+              lower one
+As in Jepsen, a history should end with polls that drain its partitions, or it will report `unseen`.
+After a poll with an unknown outcome, the client's next poll may skip ahead, but may not go back.
 
-Exit codes: 0 all linearizable or valid, 1 any violated, 6 any unknown, 65 a bad line or file; the lowest
-of those that apply.";
+In the output, `prefix_events` is the number of events in the shortest failing prefix, and `op` is
+the operation whose return ends that prefix. For `unseen`, that is the last return in the history.
 
-/// `judge`.
+Exit codes: 0 all linearizable or valid, 1 any violated, 6 any unknown, 65 invalid line or file.
+If several apply, the lowest is used.";
+
+/// The arguments of `judge`.
 #[derive(Debug, Args)]
 #[command(after_help = MORE)]
 pub struct Judge {
-    /// Files of histories, or `-` for standard input.
+    /// History files, or `-` for standard input.
     #[arg(value_name = "FILE", required = true)]
     pub files: Vec<PathBuf>,
-    /// What the operations mean, if they do not tell.
+    /// The data model [default: inferred from the operations].
     #[arg(long, value_name = "MODEL", value_parser = one_of(Model::ALL))]
     pub model: Option<Model>,
-    /// The value before all operations, in EDN: 0, nil, '""'.
+    /// The initial value, in EDN: 0, nil, '""'.
     #[arg(long, value_name = "VALUE", value_parser = recorded::value)]
     #[arg(allow_negative_numbers = true)]
     pub init: Option<Datum>,
-    /// What is promised of transactions, a set, a counter or a queue; `durable` applies to every model.
+    /// The consistency level to check for transactions, sets, counters or queues; `durable` applies
+    /// to every model.
     #[arg(long, value_name = "LEVEL", value_parser = one_of(Consistency::ALL))]
     pub consistency: Option<Consistency>,
-    /// A cas that failed did not happen, or was carried out and found another value.
-    #[arg(long, value_name = "MEANS", value_parser = ["nothing", "mismatch"])]
+    /// What a failed cas means: `nothing` (it was not executed) or `mismatch` (it found a different
+    /// value).
+    #[arg(long, value_name = "MEANING", value_parser = ["nothing", "mismatch"])]
     #[arg(default_value = "nothing")]
     pub failed_cas: String,
-    /// A read of nil found the value absent, or fits any.
-    #[arg(long, value_name = "MEANS", value_parser = ["absent", "any"], default_value = "absent")]
+    /// What a read of nil means: `absent` (there was no value) or `any` (it matches any value).
+    #[arg(long, value_name = "MEANING", value_parser = ["absent", "any"], default_value = "absent")]
     pub nil_read: String,
-    /// Judge one file while it is written, until the first violation that no later line can undo. Else it
-    /// ends with standard input, with the list around the operations, or by --idle.
+    /// Follow one file as it is written, and stop at the first violation that no later line can
+    /// undo. Also stops at the end of standard input, at the end of the list of operations, or
+    /// after --idle.
     #[arg(long)]
     pub watch: bool,
-    /// With --watch: the history has ended when its file has not grown for so long.
+    /// With --watch, treat the history as complete once the file has not grown for this many
+    /// seconds.
     #[arg(long, value_name = "SECONDS", requires = "watch")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub idle: Option<u64>,
-    /// Looks at a list of events that a history may cost; over it the verdict is unknown.
+    /// The maximum number of search steps per history; beyond it, the verdict is unknown.
     #[arg(long, value_name = "N", default_value_t = ::judge::BUDGET)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000_000_000))]
     pub budget: u64,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
@@ -140,10 +150,10 @@ impl Judge {
     }
 }
 
-/// Judges files.
+/// Checks each history file and prints the verdicts.
 pub fn judge(args: &Judge) -> Result<i32, Error> {
     if args.watch && args.files.len() > 1 {
-        return Err(Error::usage("--watch follows one file"));
+        return Err(Error::usage("--watch takes exactly one file"));
     }
     let options = args.options();
     let idle = args.idle.map_or(Duration::MAX, Duration::from_secs);

@@ -8,10 +8,10 @@ use report::terminal::out;
 
 use crate::args::Format;
 
-/// `list`.
+/// The arguments of `list`.
 #[derive(Debug, Args)]
 pub struct List {
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }

@@ -1,7 +1,7 @@
-//! What an installed program tells a shell and `man` about itself: completions of its words, and its manual.
-//! Both follow from what it can be told, so that no package brings any that are out of date.
+//! The `completions` and `man` commands. Shell completions and man pages are generated from the
+//! clap definition at run time, so a package cannot ship outdated ones.
 //!
-//! The simulator and the real node each have this file; it knows neither.
+//! The simulator and the real node binary both include this file, so it must not depend on either.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,23 +9,23 @@ use std::path::{Path, PathBuf};
 use clap::{Command, Subcommand};
 use clap_complete::Shell;
 
-/// The commands for it.
+/// The commands that generate shell completions and man pages.
 #[derive(Debug, Subcommand)]
 pub enum Man {
-    /// Print what a shell needs to complete what is typed.
+    /// Generate a shell completion script.
     Completions {
-        /// Which shell.
+        /// The shell to generate completions for.
         shell: Shell,
     },
-    /// Print the manual's first page, or write all of them.
+    /// Print the main man page, or write all man pages to a directory.
     Man {
-        /// The folder for one page a command; it is made.
+        /// Write one man page per command to this directory, creating it if needed.
         dir: Option<PathBuf>,
     },
 }
 
 impl Man {
-    /// What is to be printed for it, of a program that may be told `command`.
+    /// Generates the completions or man pages for `command`, and returns the text for stdout.
     pub fn text(&self, command: Command) -> io::Result<String> {
         let started = std::env::args_os().next().unwrap_or_default();
         let name = Path::new(&started).file_name().unwrap_or_default().to_string_lossy();

@@ -1,4 +1,4 @@
-//! `merge DIR... --out DIR`: puts the shards of a sweep together, and reports as the whole sweep would have.
+//! `merge DIR... --out DIR`: combines the shards of a sweep, and reports the result as one sweep.
 
 use std::path::PathBuf;
 
@@ -11,21 +11,21 @@ use report::terminal::{err, out};
 
 use crate::args::{FindingsArgs, Format, ToleranceArgs};
 
-/// `merge`.
+/// The arguments of `merge`.
 #[derive(Debug, Args)]
 pub struct Merge {
-    /// Folders of sweeps: of shards, or of other seeds.
+    /// The result directories to merge: shards of one sweep, or sweeps of different seeds.
     #[arg(required = true)]
     pub dirs: Vec<PathBuf>,
-    /// The folder of the whole sweep.
+    /// The directory for the merged results.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
     #[command(flatten)]
     pub tolerance: ToleranceArgs,
-    /// Write what failed as a page to look at: one file that needs no network.
+    /// Write a self-contained HTML report of the failures.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
     #[command(flatten)]

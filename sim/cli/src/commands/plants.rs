@@ -13,38 +13,39 @@ use reproduce::bug_search::{self, Config, Search, SearchHandle};
 
 use crate::args::{Format, seeds};
 
-/// `plants`.
+/// The arguments of `plants`.
 ///
-/// A plant that a share r of seeds catch takes about 1/r seeds in each of 20 ranges, at 30 to 50 ms each
-/// for swarm: 20 seeds are about 15 s of CPU, and a plant that is never caught takes every seed there is.
+/// A bug that is caught by a fraction r of all seeds takes about 1/r seeds in each of the 20
+/// ranges. A `swarm` seed takes 30 to 50 ms, so 20 seeds per range cost about 15 s of CPU time. A
+/// bug that is never caught uses up all seeds.
 ///
-/// A range without a catch counts as longer than any with one. If the median (p50) or p95 of the 20 falls on
-/// such a range, it is told as `> 500`, the seeds that were run in vain, and is null in JSON.
+/// A range without a catch ranks above every range with one. If the median (p50) or p95 falls on
+/// such a range, it is printed as a lower bound, such as `> 500`, and is null in JSON.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The plants to search for [default: all but the neutral ones].
+    /// The injected bugs to search for [default: all except the harmless `neutral_*` ones].
     pub words: Vec<String>,
-    /// From A up to but not including B, cut into 20 ranges.
+    /// The seeds, from A up to but excluding B; they are split into 20 ranges.
     #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "0..10000")]
     pub seeds: Range<u64>,
-    /// How long to search at all [default: until done].
+    /// The time limit for the whole search [default: none].
     #[arg(long, value_name = "TIME", value_parser = host::unit::parse_duration)]
     pub budget: Option<Duration>,
-    /// How long to shrink one catch of each plant; 0s: not at all.
+    /// The time limit for shrinking one failing seed per bug; 0s disables shrinking.
     #[arg(long, value_name = "TIME", value_parser = host::unit::parse_duration, default_value = "5s")]
     pub shrink_budget: Duration,
-    /// Let coverage guide the draws: after a seed that met a node in a new state, run a branch of it.
+    /// Use coverage-guided search: when a seed reaches a new node state, also run a branch of it.
     #[arg(long)]
     pub guided: bool,
-    /// Runs at a time [default: all cores].
+    /// The number of parallel runs [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
 
-/// Runs the search and prints its result, however it ends.
+/// Runs the search and prints its result, even after an interrupt or an error.
 pub fn plants(session: &Session, args: &Args) -> Result<i32, Error> {
     let config = Config {
         bugs: args.words.clone(),
@@ -69,7 +70,7 @@ pub fn plants(session: &Session, args: &Args) -> Result<i32, Error> {
     Ok(if interrupted { exit::INTERRUPTED } else { code })
 }
 
-/// Prints the result, unless another thread has taken it. Returns the exit code.
+/// Prints the result, unless another thread has already taken it. Returns the exit code.
 fn print(search: &SearchHandle, format: Format) -> i32 {
     let Some(result) = search.finish() else { return exit::INTERRUPTED };
     out(&match format {

@@ -1,4 +1,4 @@
-//! `reproduce [REPORT]`: prints the rows of published reports beside simulated figures.
+//! `reproduce [REPORT]`: compares the figures in published reports with simulated ones.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -13,43 +13,42 @@ use reproduce::published::{self, Config};
 
 use crate::args::{Format, seeds};
 
-const INTERRUPTED: &str = "\ninterrupted: nothing is reproduced\n";
+const INTERRUPTED: &str = "\ninterrupted: no results\n";
 
-/// `reproduce`.
+/// The arguments of `reproduce`.
 ///
-/// A row is inside if the report's value, read with the precision it is printed to, meets the 5th to
-/// 95th percentile of the scenario's `claim_seeds` seeds, and the 95th is at most 4 times the 5th. An
-/// order holds if the medians go the way the report's figures go. `explain inside` and its like say
-/// what words mean.
+/// A row's verdict is `inside` if the published value, at its printed precision, overlaps the
+/// p5..p95 interval over the scenario's `claim_seeds` seeds, and p95 is at most 4 times p5. An
+/// order holds if the medians are ordered like the published figures. `explain` describes each
+/// verdict, as in `explain inside`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// A report, or a scenario whose rows are wanted (a name, or a path that ends in .toml) [default: all
-    /// reports].
+    /// A report, or a scenario (name or .toml path) whose claims to check [default: all reports].
     pub what: Option<String>,
-    /// Also how each row moves with each constant that was fitted or is charged.
+    /// Also show how sensitive each row is to each fitted constant or CPU cost in the profile.
     #[arg(long)]
     pub sensitivity: bool,
-    /// Run scenarios that are models to scale as they are, and not at full scale.
+    /// Run scaled-down scenarios at their reduced size instead of at full scale.
     #[arg(long)]
     pub scaled: bool,
-    /// Fit the report's constants on one scenario alone, and judge all rows by that.
+    /// Refit the report's constants on this scenario only, then evaluate all rows with them.
     #[arg(long, value_name = "SCENARIO", conflicts_with = "sensitivity", requires = "what")]
     pub fit_on: Option<String>,
-    /// Write the profile with the constants that were fitted there.
+    /// Write the profile with the refitted constants to a file.
     #[arg(long, value_name = "FILE", requires = "fit_on")]
     pub out: Option<PathBuf>,
-    /// From A up to but not including B [default: 0 to each scenario's claim_seeds].
+    /// The seeds, from A up to but excluding B [default: 0 to each scenario's claim_seeds].
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     pub seeds: Option<Range<u64>>,
-    /// Worker processes [default: one for each core].
+    /// The number of worker processes [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
 
-/// Runs the scenarios that claim rows, and prints the scored rows.
+/// Runs the scenarios behind the selected rows, and prints each row with its verdict.
 pub fn reproduce(session: &Session, args: &Args) -> Result<i32, Error> {
     let config = Config {
         subject: args.what.clone(),

@@ -1,7 +1,8 @@
 //! `run SCENARIO`: runs one seed and prints its report.
 //!
-//! The scenario's cure runs beside it under the same seed. Changes on the command line do not apply to the
-//! cure, except for the plan and the interleaving: runs under different faults could not be compared.
+//! If the scenario has a fix (`shows.cure`), that scenario is also run with the same seed.
+//! Command-line changes do not apply to the fix, except for the plan and the interleaving, because
+//! runs with different faults could not be compared.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,63 +31,64 @@ use report::terminal::{err, out};
 use super::cause;
 use crate::args::{ChangeArgs, Format, seed};
 
-/// `--trace`.
+/// The values of `--trace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum TraceLevel {
-    /// No trace and no story.
+    /// Print neither a trace nor a timeline.
     Off,
-    /// What stories are made of.
+    /// Print the main events, from which the timeline is built.
     Short,
-    /// Every event.
+    /// Print every event.
     Full,
 }
 
-/// `run`.
+/// The arguments of `run`.
 #[derive(Debug, Args)]
 pub struct Run {
-    /// A scenario's name, or a path that ends in .toml.
+    /// A scenario name, or the path of a .toml file.
     pub scenario: String,
-    /// The seed [default: that of --plan, else MADSIM_TEST_SEED, else 0].
+    /// The seed [default: from --plan, else MADSIM_TEST_SEED, else 0].
     #[arg(long, value_parser = seed)]
     pub seed: Option<u64>,
     #[command(flatten)]
     pub changes: ChangeArgs,
-    /// The build that recorded this seed as failing, as CI reports give it; warns if it does not fail here.
+    /// The build in which this seed failed, as given in CI reports; prints a warning if the seed
+    /// does not fail now.
     #[arg(long, value_name = "VERSION:BUILD:SCENARIO", value_parser = Origin::parse)]
     pub recorded_by: Option<Origin>,
-    /// Write the faults that fired to a plan file, which replays them exactly.
+    /// Save the faults that fired to a plan file, for exact replay with --plan.
     #[arg(long, value_name = "FILE")]
     pub keep_plan: Option<PathBuf>,
-    /// Print the trace; `off` also leaves out the story.
+    /// Print the event trace; `off` also hides the timeline.
     #[arg(long, value_enum)]
     pub trace: Option<TraceLevel>,
-    /// Log to stderr as tracing-subscriber filters it, for example `debug` or `wavetank=debug`.
+    /// Print logs to stderr, using a tracing-subscriber filter such as `debug` or `wavetank=debug`.
     #[arg(long, value_name = "FILTER")]
     pub log: Option<String>,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
-    /// Write every entry of the digest as a line to a file, for `diff`.
+    /// Save the trace (every entry hashed into the digest) to a file, for `diff`.
     #[arg(long, value_name = "FILE")]
     pub keep_trace: Option<PathBuf>,
-    /// Write the clients' history as EDN in Jepsen's format, for `judge`.
+    /// Save the client history in Jepsen's EDN format, for `judge`.
     #[arg(long, value_name = "FILE.edn")]
     pub keep_history: Option<PathBuf>,
-    /// Write the run as a page to look at: one file that needs no network.
+    /// Write a self-contained HTML report of the run.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
-    /// Write the run as a trace for Perfetto: hosts, threads, and a flow for each message.
+    /// Write a Perfetto trace with hosts, threads and a flow for each message.
     #[arg(long, value_name = "FILE")]
     pub perfetto: Option<PathBuf>,
-    /// If it fails: from which instant on it was bound to, as `cause` finds it.
+    /// If the run fails, find when the failure became inevitable, as `cause` does.
     #[arg(long, conflicts_with = "format")]
     pub why: bool,
-    /// Do not run the scenario's cure beside it.
+    /// Do not also run the scenario's fix (`shows.cure`) for comparison.
     #[arg(long)]
     pub no_cure: bool,
 }
 
-/// Runs a seed and prints what it came to.
+/// Runs one seed and prints its report.
 pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
     let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
     let options = session.options(&scenario, args.seed, &args.changes, level(args))?;
@@ -114,11 +116,11 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
     if let Some(path) = &args.keep_plan {
         let plan = exact_plan(session, &args.changes, &scenario, &options, outcome)?;
         write_atomically(path, &plan.artifact())?;
-        err(&format!("plan kept in {}\n", path.display()));
+        err(&format!("plan saved to {}\n", path.display()));
     }
     if let Some(path) = &args.keep_trace {
         kernel::trace_file::write(path, &outcome.entries)?;
-        err(&format!("trace kept in {}\n", path.display()));
+        err(&format!("trace saved to {}\n", path.display()));
     }
     let page = Page {
         typed: args.changes.typed(),
@@ -138,7 +140,7 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
         Format::Json => {
             out(&report::run::json::line(&scenario, &examined, cure.as_ref(), replay.as_ref()))
         }
-        // An observed run has a trace though none was asked for.
+        // A run with an observer always records a trace. Drop it, since none was requested.
         Format::Human if options.trace == Trace::Off => {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
             out(&Page { outcome, ..page }.render());
@@ -189,17 +191,19 @@ fn diagnose(
     })
 }
 
-/// Refuses to write a plan over the scenario.
+/// Rejects a `--keep-plan` path that would overwrite the scenario file.
 fn check_plan_path(args: &Run) -> Result<(), Error> {
     let place = |path: &Path| std::fs::canonicalize(path).ok();
     let own = place(Path::new(&args.scenario)).filter(|own| own.is_file());
     if own.is_some() && args.keep_plan.as_deref().and_then(place) == own {
-        return Err(Error::usage("--keep-plan names the scenario's own file: name another"));
+        return Err(Error::usage(
+            "--keep-plan would overwrite the scenario file; choose another path",
+        ));
     }
     Ok(())
 }
 
-/// Runs a seed, and says how far it is if it takes long.
+/// Runs a seed, and shows a progress line if the run is slow.
 fn with_progress(
     session: &Session,
     scenario: &Arc<Scenario>,
@@ -217,7 +221,7 @@ fn with_progress(
     outcome.map_err(Error::data)
 }
 
-/// How much of the run is written down for what was asked for.
+/// Returns the trace level that the requested output needs.
 fn level(args: &Run) -> Trace {
     match (args.trace, args.format) {
         (Some(TraceLevel::Full), Format::Human) => Trace::Full,

@@ -8,15 +8,15 @@ use report::terminal::out;
 
 use crate::args::{seed, setting};
 
-/// `show`.
+/// The arguments of `show`.
 #[derive(Debug, Args)]
 pub struct Show {
-    /// A scenario's name, or a path that ends in .toml; of a study its cells are shown.
+    /// A scenario name, the path of a .toml file, or a study name (to list the study's cells).
     pub scenario: String,
-    /// Also what this seed draws: the plan and the configuration.
+    /// Also show the fault plan and the configuration that this seed generates.
     #[arg(long, value_parser = seed)]
     pub seed: Option<u64>,
-    /// Another value for a key; several may follow.
+    /// Override one or more scenario settings.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
     pub sets: Vec<(String, String)>,
 }

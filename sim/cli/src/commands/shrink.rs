@@ -23,29 +23,30 @@ use report::terminal::{err, out};
 
 use crate::args::{ChangeArgs, Format, seed};
 
-/// `shrink`.
+/// The arguments of `shrink`.
 #[derive(Clone, Debug, Args)]
 pub struct Shrink {
-    /// A scenario's name, or a path that ends in .toml.
+    /// A scenario name, or the path of a .toml file.
     pub scenario: String,
-    /// The seed [default: that of --plan, else MADSIM_TEST_SEED, else 0].
+    /// The seed [default: from --plan, else MADSIM_TEST_SEED, else 0].
     #[arg(long, value_parser = seed)]
     pub seed: Option<u64>,
     #[command(flatten)]
     pub changes: ChangeArgs,
-    /// Keep the smallest plan in faults/plans, where every sweep of the scenario replays it.
+    /// Save the smallest plan in faults/plans, so that every sweep of the scenario replays it.
     #[arg(long)]
     pub keep: bool,
-    /// How long to search.
+    /// The time limit for the search.
     #[arg(long, value_name = "TIME", value_parser = host::unit::parse_duration, default_value = "60s")]
     pub budget: Duration,
-    /// Try no more candidates than these; with the same --jobs the outcome then depends on no clock.
+    /// Try at most N candidate plans; for a given --jobs, the result then does not depend on
+    /// timing.
     #[arg(long, value_name = "N")]
     pub runs: Option<u64>,
-    /// Candidates at a time [default: all cores].
+    /// The number of candidate plans to run in parallel [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
@@ -100,7 +101,7 @@ pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Error> {
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }
 
-/// Where the result goes. It owns its data, because the signal handler may have to write the result.
+/// Saves and prints the result. It owns its data, because the signal handler may have to use it.
 #[derive(Clone)]
 struct Output {
     program: &'static str,
@@ -108,7 +109,7 @@ struct Output {
     changes: Changes,
     format: Format,
     root: PathBuf,
-    /// `None` for the project's kept plans.
+    /// Where to save the plan. `None` means the project's `faults/plans`.
     directory: Option<PathBuf>,
     started: Instant,
 }
@@ -123,7 +124,7 @@ impl Output {
         }
         out(&report::shrink::summary(result, &command));
         if self.directory.is_none() {
-            err(&format!("plan kept in {}\n", saved.path.display()));
+            err(&format!("plan saved to {}\n", saved.path.display()));
         }
         Ok(())
     }

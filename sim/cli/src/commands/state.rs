@@ -1,5 +1,5 @@
-//! `state SCENARIO --seed N --at T`: prints the state of the cluster at an instant. The run ends there and is
-//! not judged.
+//! `state SCENARIO --seed N --at T`: prints the state of the cluster at a point in virtual time.
+//! The run stops there and gets no verdict.
 
 use host::unit::parse_instant;
 use kernel::error::Error;
@@ -12,33 +12,34 @@ use report::text::instant;
 
 use crate::args::{ChangeArgs, Format, seed};
 
-/// `state`.
+/// The arguments of `state`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// A scenario's name, or a path that ends in .toml.
+    /// A scenario name, or the path of a .toml file.
     pub scenario: String,
-    /// The seed [default: that of --plan, else MADSIM_TEST_SEED, else 0].
+    /// The seed [default: from --plan, else MADSIM_TEST_SEED, else 0].
     #[arg(long, value_parser = seed)]
     pub seed: Option<u64>,
-    /// The instant, from the start of the run: `1.25s`, `'1.445 976'` as in stories, or `end`.
+    /// The time since the start of the run: `1.25s`, `'1.445 976'` as printed in timelines, or
+    /// `end`.
     #[arg(long, value_name = "TIME", value_parser = moment)]
     pub at: u64,
-    /// Only this host: n1, c2; may be given several times.
+    /// Show only this host, such as n1 or c2 (repeatable).
     #[arg(long = "host", value_name = "HOST")]
     pub hosts: Vec<String>,
     #[command(flatten)]
     pub changes: ChangeArgs,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
 
-/// Where to look, in nanoseconds; the greatest number is where the run ends by itself.
+/// Parses `--at` into nanoseconds. `end` becomes `u64::MAX`.
 fn moment(text: &str) -> Result<u64, String> {
     if text.trim() == "end" { Ok(u64::MAX) } else { parse_instant(text) }
 }
 
-/// Runs a seed up to the instant and prints how things stand.
+/// Runs a seed up to the given time and prints the state of the cluster.
 pub fn state(session: &Session, args: &Args) -> Result<i32, Error> {
     let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
     let options = session.options(&scenario, args.seed, &args.changes, Trace::Off)?;
@@ -46,12 +47,14 @@ pub fn state(session: &Session, args: &Args) -> Result<i32, Error> {
     let options = Options { look_at: Some(args.at), ..options };
     let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Error::data)?;
     let Some(mut sight) = outcome.sight else {
-        let text =
-            format!("the run ends at {} s, before that instant", instant(outcome.virtual_ns));
+        let text = format!(
+            "the run ends at {} s, before the time given with --at",
+            instant(outcome.virtual_ns)
+        );
         return Err(Error::usage(text));
     };
     for host in &args.hosts {
-        known(host, sight.hosts.iter().map(|h| h.name.as_str()), "there is no host")?;
+        known(host, sight.hosts.iter().map(|h| h.name.as_str()), "unknown host")?;
     }
     if !args.hosts.is_empty() {
         sight.hosts.retain(|h| args.hosts.contains(&h.name));
@@ -69,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_is_an_instant_or_the_end() {
+    fn at_accepts_a_time_or_end() {
         assert_eq!((moment("1.967"), moment("end")), (Ok(1_967_000_000), Ok(u64::MAX)));
         assert!(moment("2").is_err());
     }

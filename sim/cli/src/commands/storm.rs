@@ -1,6 +1,6 @@
-//! `storm -- COMMAND`: tests any program without a scenario file. Hosts boot it, clients write and read,
-//! processes crash, power fails, disks and links misbehave; then everything is healed and what was
-//! acknowledged is read back.
+//! `storm -- COMMAND`: tests any program without a scenario file. The program runs on simulated
+//! hosts while clients write and read, and crashes, power losses, disk faults and network faults
+//! are injected. Then all faults are healed, and the acknowledged writes are read back.
 //!
 //! The arguments become a scenario, which is saved and then swept like any other. The text output ends with
 //! the report of the first failing seed; the JSON output has a line for each seed and no summary.
@@ -26,27 +26,27 @@ use report::terminal::out;
 use super::sweep::Reports;
 use crate::args::{CheckFlags, FindingsArgs, Format, Runner, seed, seeds, setting};
 
-/// A protocol that the built-in clients speak.
+/// The protocol that the built-in clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Speaks {
-    /// SET and GET.
+    /// Redis SET and GET.
     Redis,
-    /// set and get.
+    /// Memcached set and get.
     Memcached,
-    /// PUT /KEY with the value as body, and GET /KEY.
+    /// PUT /KEY with the value as the body, and GET /KEY.
     Http,
 }
 
-/// What a sync of a file promises about names.
+/// Whether an fsync of a file also persists directory entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Journal {
-    /// What ext4 does.
+    /// As on ext4, an fsync of a file also persists its directory entry.
     Ext4,
-    /// No more than the standard says.
+    /// Only POSIX guarantees: a directory entry needs an fsync of its directory.
     Posix,
 }
 
-/// `storm`.
+/// The arguments of `storm`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -54,66 +54,69 @@ Examples:
   wavetank storm --speaks http --port 8080 -- ./target/release/my-service --data /data
   wavetank storm --hosts 3 --client ./my-load.sh -- ./my-service --id {id} --peers {peers:7000}
 
-In a command {id} is the host's number, {host} its name (n1), {peers} the other hosts' names and {hosts} all
-names; {peers:7000} adds a port. A program keeps its state in /data; it reads the files of this machine, and
-changes none of them.
+In a command, {id} expands to the host's number, {host} to its name (n1), {peers} to the names of
+the other hosts and {hosts} to all names; {peers:7000} adds a port to each. The program should store
+its state in /data. It can read this machine's files, but its writes never change them.
 
-A client prints one line before each request and one after it, and flushes stdout:
+A custom client prints one line before each request and one after it, and flushes stdout:
   {\"type\": \"invoke\", \"process\": 0, \"f\": \"write\", \"key\": \"a\", \"value\": 1}
   {\"type\": \"ok\", \"process\": 0, \"f\": \"write\", \"key\": \"a\", \"value\": 1}
-The second has \"fail\" if the request certainly had no effect, and \"info\" if it may have had one.")]
+Instead of \"ok\", use \"fail\" if the request definitely had no effect, or \"info\" if it may have.")]
 pub struct Args {
-    /// How many hosts run the command.
+    /// The number of hosts that run the command.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=64))]
     pub hosts: u64,
-    /// What the program speaks, for the built-in clients [default: by its name].
+    /// The protocol for the built-in clients [default: inferred from the program's name].
     #[arg(long, value_enum, conflicts_with = "client")]
     pub speaks: Option<Speaks>,
-    /// The port it listens on [default: by its name or its `--port`].
+    /// The port that the program listens on [default: inferred from its name or its `--port`
+    /// argument].
     #[arg(long)]
     pub port: Option<u16>,
-    /// A client of your own: a command that finds the service at `n1`. It runs repeatedly with
-    /// WAVETANK_PHASE=load, and with `after` once all hosts have lost power: then it must read back every key
-    /// and exit with 0. The operations that it prints are checked; see the examples below.
+    /// A custom client command, which reaches the service at host `n1`. It runs repeatedly with
+    /// WAVETANK_PHASE=load. After the final power loss it runs with WAVETANK_PHASE=after, and must
+    /// then read back every key and exit with 0. The operations that it prints are checked; see
+    /// below.
     #[arg(long, value_name = "COMMAND")]
     pub client: Option<String>,
-    /// How many clients run at the same time [default: 4; with --client, 1].
+    /// The number of concurrent clients [default: 4, or 1 with --client].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub clients: Option<u64>,
-    /// An environment variable of the program; may be given several times.
+    /// Set an environment variable for the program (repeatable).
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
     pub env: Vec<String>,
-    /// Copy a file or directory onto each host's disk before the first boot; may be given several times.
-    /// DESTINATION is relative to /data; if it is omitted or ends with `/`, the name of SOURCE is appended.
+    /// Copy a file or directory onto each host's disk before the first boot (repeatable).
+    /// DESTINATION is relative to /data; if it is omitted or ends with `/`, the name of SOURCE is
+    /// appended.
     #[arg(long = "file", value_name = "SOURCE[:DESTINATION]", value_parser = file)]
     pub files: Vec<String>,
-    /// The command of all hosts but the first, if it is another one.
+    /// A different command to run on every host except the first.
     #[arg(long, value_name = "COMMAND")]
     pub others: Option<String>,
-    /// From A up to but not including B.
+    /// The seeds to run, from A up to but excluding B.
     #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "0..20")]
     pub seeds: Range<u64>,
-    /// A single seed.
+    /// Run a single seed.
     #[arg(long, value_parser = seed, conflicts_with = "seeds")]
     pub seed: Option<u64>,
-    /// How long clients ask, in virtual time. Each seed adds up to a quarter of the run.
+    /// How long clients send requests, in virtual time. Each seed lengthens the run by up to 25%.
     #[arg(long, default_value = "5s", value_parser = parse_duration)]
     pub duration: Duration,
-    /// What a sync of a file promises about names.
+    /// The file system's durability guarantees for directory entries.
     #[arg(long, value_enum, default_value = "ext4")]
     pub journal: Journal,
-    /// No faults but the final one.
+    /// Inject only the final fault (see --final-fault).
     #[arg(long)]
     pub calm: bool,
-    /// Where the scenario is kept [default: below target/, or ~/.local/state/wavetank].
+    /// Where to save the generated scenario [default: under target/ or ~/.local/state/wavetank].
     #[arg(long, value_name = "FILE")]
     pub save: Option<PathBuf>,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
     #[command(flatten)]
     pub checks: CheckFlags,
-    /// Another value for a key of the scenario, as `show` prints them; several may follow.
+    /// Override one or more settings of the generated scenario; `show` lists the keys.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
     pub sets: Vec<(String, String)>,
     #[command(flatten)]
@@ -128,7 +131,7 @@ pub struct Args {
 /// Parses `NAME=VALUE`.
 fn variable(text: &str) -> Result<String, String> {
     let is_valid = text.split_once('=').is_some_and(|(name, _)| !name.is_empty());
-    is_valid.then(|| text.to_string()).ok_or_else(|| format!("`{text}` is not NAME=VALUE"))
+    is_valid.then(|| text.to_string()).ok_or_else(|| format!("expected NAME=VALUE, got `{text}`"))
 }
 
 /// Parses `SOURCE:DESTINATION` or `SOURCE`, and makes both paths absolute.
@@ -169,7 +172,7 @@ impl Args {
     }
 }
 
-/// Runs the storm.
+/// Generates a scenario from the arguments, sweeps it and prints the results.
 pub fn storm(session: &Session, args: &Args) -> Result<i32, Error> {
     let asked = args.storm().save(session, args.save.as_deref())?;
     let page = args.runner.report.as_ref().map(|path| SweepPage::new(path, session.registry, 1));

@@ -21,67 +21,69 @@ use reproduce::results::update_study;
 use crate::args::machine::MachineArgs;
 use crate::args::{seeds, setting, size};
 
-/// What makes a study another than its file says.
+/// The flags that change a study or its output, and therefore conflict with `--update-results`.
 const TYPED: [&str; 10] = [
     "sets", "seeds", "format", "scenario", "vary", "measures", "profile", "rtt", "fsync", "report",
 ];
 
-/// `study`.
+/// The arguments of `study`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
-    /// A study's name or path; with --vary also a scenario's. Before `--set`.
+    /// A study name or path, or a scenario if --vary is given. Must come before --set.
     pub study: String,
-    /// One value for a parameter of the study, or for any other key of its scenario; several may follow.
+    /// Fix one or more study parameters or scenario settings to a single value.
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting, num_args = 1..)]
     pub sets: Vec<(String, String)>,
-    /// Values for a parameter, or for any key, with commas between them; with `|` if they have commas.
+    /// Vary a parameter or scenario setting over comma-separated values; use `|` if the values
+    /// contain commas.
     #[arg(long, value_name = "NAME=A,B", value_parser = setting, num_args = 1..)]
     pub vary: Vec<(String, String)>,
-    /// One more column: a measure, `MEASURE/hour` or `MEASURE/second`; several may follow.
-    #[arg(long = "measure", value_name = "MEASURE", num_args = 1.., value_delimiter = ',')]
+    /// Add columns for one or more metrics: `METRIC`, `METRIC/hour` or `METRIC/second`.
+    #[arg(long = "measure", value_name = "METRIC", num_args = 1.., value_delimiter = ',')]
     pub measures: Vec<String>,
-    /// Ask this scenario in place of the study's own.
+    /// Run this scenario instead of the study's own.
     #[arg(long, value_name = "NAME|PATH")]
     pub scenario: Option<String>,
     #[command(flatten)]
     pub machine: MachineArgs,
-    /// Every cell runs from A up to but not including B [default: those of the study].
+    /// The seeds for each cell, from A up to but excluding B [default: the study's seeds].
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     pub seeds: Option<Range<u64>>,
-    /// Worker processes [default: one for each core].
+    /// The number of worker processes [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Where runs are kept, and gone on with [default: below target/, or ~/.local/state/wavetank].
+    /// The directory for storing and resuming runs [default: under target/ or
+    /// ~/.local/state/wavetank].
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Throw away the runs that are kept.
+    /// Discard stored runs and start over.
     #[arg(long)]
     pub fresh: bool,
     /// Write the result to results/studies.
     #[arg(long, alias = "bless", conflicts_with_all = TYPED)]
     pub update_results: bool,
-    /// Memory that a worker process may hold; a seed that needs more is lost.
+    /// The memory limit per worker process; a seed that exceeds it has no result.
     #[arg(long, value_name = "SIZE", value_parser = size, default_value = "4GiB")]
     pub memory: Size,
-    /// Wall time after which a seed without a result is ended.
+    /// The wall-clock timeout per seed.
     #[arg(long, hide = true, value_parser = host::unit::parse_duration, default_value = "60s")]
     pub patience: Duration,
-    /// For people, for machines, or for a spreadsheet.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Form,
-    /// Write front, heat map and table as a page to look at: one file that needs no network.
+    /// Write a self-contained HTML report with the Pareto front, heat map and table.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
 }
 
-/// For whom the output is.
+/// The output format of a study.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Form {
-    /// For people.
+    /// Human-readable text.
     Human,
-    /// For machines: one JSON object.
+    /// One JSON object.
     Json,
-    /// For a spreadsheet: one line for each cell and column.
+    /// CSV, with one line per cell and column.
     Csv,
 }
 
@@ -96,13 +98,16 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Error> {
     let interrupt = Interrupt::listen()?;
     let path = runner.directory().join("results.jsonl");
     interrupt.last_words(move || {
-        err(&format!("interrupted; {}: type it again to go on\n", path.display()));
+        err(&format!(
+            "interrupted; results so far are in {}; run the command again to resume\n",
+            path.display()
+        ));
         std::process::exit(exit::INTERRUPTED);
     });
     let result = runner.run(&|| interrupt.is_stopped(), &mut progress(&runner))?;
     let Some(result) = result else {
         if interrupt.came() {
-            err("interrupted; type it again to go on\n");
+            err("interrupted; run the command again to resume\n");
         }
         return Ok(exit::INTERRUPTED);
     };
@@ -110,7 +115,7 @@ pub fn study(session: &Session, args: &Args) -> Result<i32, Error> {
     for (column, svg) in report.maps() {
         let path = runner.directory().join(map_file("map", column));
         write_atomically(&path, &svg)?;
-        err(&format!("map: {}\n", path.display()));
+        err(&format!("heat map written to {}\n", path.display()));
     }
     if let Some(path) = &args.report {
         report.layout().write(path)?;
@@ -131,11 +136,11 @@ fn update_results(session: &Session, config: StudyConfig) -> Result<i32, Error> 
         return Ok(exit::OK);
     }
     interrupt.claim();
-    err("interrupted; type it again to go on\n");
+    err("interrupted; run the command again to resume\n");
     Ok(exit::INTERRUPTED)
 }
 
-/// What the flags stand for.
+/// Builds the study's config from the flags.
 fn config(session: &Session, args: &Args) -> Result<StudyConfig, Error> {
     let mut config = StudyConfig::new(&args.study);
     let spec = &mut config.spec;

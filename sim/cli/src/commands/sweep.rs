@@ -1,6 +1,6 @@
-//! `sweep SCENARIO|all`: runs [`kernel::sweep`] in worker processes, and prints what it finds.
+//! `sweep SCENARIO|all`: runs [`kernel::sweep`] in worker processes, and prints the results.
 //!
-//! With `--format json` it prints one line per seed, in their order, and then the summary.
+//! With `--format json` it prints one line per seed, in seed order, and then the summary.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -18,41 +18,43 @@ use report::terminal::{err, out};
 
 use crate::args::{ChangeArgs, FindingsArgs, Format, Runner, seeds};
 
-/// The name that stands for all scenarios.
+/// The argument that selects all scenarios.
 const ALL: &str = "all";
 
-/// `sweep`.
+/// The arguments of `sweep`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// A scenario's name, a path that ends in .toml, or `all`.
+    /// A scenario name, the path of a .toml file, or `all`.
     pub scenario: String,
-    /// From A up to but not including B [default: 0 to the scenario's ci.seeds].
+    /// The seeds to run, from A up to but excluding B [default: 0 to the scenario's ci.seeds].
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     pub seeds: Option<Range<u64>>,
-    /// The seeds of a file instead, one a line, as --failed-seeds writes them.
+    /// Read the seeds from a file, one per line, as written by --failed-seeds.
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub seeds_from: Option<PathBuf>,
-    /// Where a seed reaches this `sometimes`, run it again up to there and with other draws after it.
-    #[arg(long, value_name = "WORD")]
+    /// When a seed reaches this `sometimes` condition, rerun it with different random choices from
+    /// that point on.
+    #[arg(long, value_name = "CONDITION")]
     pub branch_at: Option<String>,
-    /// Branches from each seed that gets there.
+    /// The number of branches to run from each seed that reaches the --branch-at condition.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = branches)]
     pub branches: u64,
-    /// Begin no seed after the scenario's ci.seconds, and fail with fewer than ci.seeds; `all` without
-    /// --seeds does so anyway.
+    /// Start no new seeds after the scenario's ci.seconds, and fail if fewer than ci.seeds ran.
+    /// Implied by `all` without --seeds.
     #[arg(long)]
     pub ci: bool,
-    /// Renew kept plans that still fail as they did: write into faults/plans what surrounds them now.
+    /// Update the saved plans in faults/plans that still fail the same way, so that they record the
+    /// current build and settings.
     #[arg(long)]
     pub keep: bool,
-    /// Count in which states faults met nodes.
+    /// Report fault coverage: which states the nodes were in when each fault fired.
     #[arg(long)]
     pub coverage: bool,
     #[command(flatten)]
     pub runner: Runner,
     #[command(flatten)]
     pub changes: ChangeArgs,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
     #[command(flatten)]
@@ -61,10 +63,10 @@ pub struct Args {
 
 fn branches(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|n| (1..=10_000).contains(n));
-    number.ok_or_else(|| format!("`{text}` is not a number of branches: 1 to 10000"))
+    number.ok_or_else(|| format!("invalid number of branches `{text}`; expected 1 to 10000"))
 }
 
-/// Sweeps one scenario, or all of them one after the other.
+/// Sweeps one scenario, or all of them in sequence.
 pub fn sweep(session: &Session, args: &Args) -> Result<i32, Error> {
     let is_all = args.scenario == ALL;
     let names = if is_all { session.library.scenario_names() } else { vec![args.scenario.clone()] };
@@ -94,7 +96,7 @@ pub fn sweep(session: &Session, args: &Args) -> Result<i32, Error> {
     Ok(worst(codes))
 }
 
-/// What the flags stand for.
+/// Builds the sweep's config from the flags.
 fn config(args: &Args, findings: &Findings) -> Result<SweepConfig, Error> {
     let is_all = args.scenario == ALL;
     let runner = &args.runner;
@@ -113,7 +115,8 @@ fn config(args: &Args, findings: &Findings) -> Result<SweepConfig, Error> {
     Ok(config)
 }
 
-/// Loads every scenario before any runs, and leaves out those for which a list of seeds has none.
+/// Loads all scenarios before running any. With a seed list, skips the scenarios that have no seeds
+/// in it.
 fn load<'a>(
     session: &'a Session,
     names: &[String],
@@ -129,7 +132,8 @@ fn load<'a>(
             continue;
         }
         sweeps.push(sweep);
-        // A sweep of all scenarios may have been interrupted before it came to the next one.
+        // An interrupted `sweep all` may not have reached the later scenarios, so only the first
+        // must have results to resume.
         if config.resume == Resume::Required {
             config.resume = Resume::IfPresent;
         }
@@ -140,8 +144,8 @@ fn load<'a>(
     Ok(sweeps)
 }
 
-/// Runs the sweep of one scenario and reports it, however it ends. Returns its result and exit code, or
-/// `None` if it was interrupted.
+/// Runs the sweep of one scenario and reports it, even after an interrupt or an error. Returns its
+/// result and exit code, or `None` if it was interrupted.
 pub fn run(
     sweep: &Sweep<'_>,
     reports: &Arc<Mutex<Reports>>,
@@ -171,7 +175,7 @@ pub fn run(
         let result = handle.finish(Some(error.code));
         locked(reports).add(&result);
         let text =
-            format!("{error}; {} of {} seeds are kept", result.tally.seeds, result.seeds.count());
+            format!("{error}; {} of {} seeds are saved", result.tally.seeds, result.seeds.count());
         return Err(Error::new(error.code, text));
     }
     if interrupt.came() {
@@ -183,7 +187,7 @@ pub fn run(
     Ok(Some((result, code)))
 }
 
-/// Everything that a sweep's results are written to.
+/// The outputs that a sweep's results are written to.
 pub struct Reports {
     /// The format of stdout.
     pub format: Format,
@@ -196,7 +200,8 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// Prints the summary and writes the files. Returns the exit code, which a file that fails can worsen.
+    /// Prints the summary and writes the report files. Returns the exit code of the sweep, combined
+    /// with that of any write error.
     fn add(&mut self, result: &SweepResult) -> i32 {
         progress::clear();
         result.warning.iter().for_each(|warning| err(warning));

@@ -1,5 +1,5 @@
-//! `tour`, which is also the default command: runs each storm of the tour beside its cure. Stdout depends
-//! only on the seed; the elapsed time goes to stderr.
+//! `tour`, which is also the default command: runs each of the tour's failure scenarios with and
+//! without its fix. Stdout depends only on the seed; the elapsed time goes to stderr.
 
 use std::time::Instant;
 
@@ -14,28 +14,28 @@ use report::terminal::{err, out};
 
 use crate::args::{Format, seed};
 
-/// The message after a signal.
-const INTERRUPTED: &str = "\ninterrupted: nothing is shown\n";
+/// The message that is printed after a signal.
+const INTERRUPTED: &str = "\ninterrupted: no results\n";
 
-/// `tour`.
+/// The arguments of `tour`.
 #[derive(Debug, Args)]
 pub struct Tour {
-    /// The seed of all runs.
+    /// The seed for all runs.
     #[arg(long, value_parser = seed, default_value_t = reproduce::results::SEED)]
     pub seed: u64,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
 
 impl Default for Tour {
-    /// The tour that runs when no command is given.
+    /// Returns the arguments that apply when no command is given.
     fn default() -> Tour {
         Tour { seed: reproduce::results::SEED, format: Format::Human }
     }
 }
 
-/// Runs the storms and their cures, and prints the results.
+/// Runs the tour's scenarios and their fixes, and prints the results.
 pub fn tour(session: &Session, args: &Tour) -> Result<i32, Error> {
     let tour = kernel::tour::Tour::load(session)?;
     let interrupt = Interrupt::listen()?;

@@ -18,47 +18,52 @@ use tune::timeouts::{Trouble, TuneConfig, Tuner};
 use crate::args::machine::{LoadArgs, MachineArgs, time_within};
 use crate::args::{Format, seeds, setting};
 
-const INTERRUPTED: &str = "interrupted; type it again to go on\n";
+const INTERRUPTED: &str = "interrupted; run the command again to resume\n";
 
-/// `tune`.
+/// The arguments of `tune`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Without --profile the machine is ssd_lan. Exit code 5: no settings hold.")]
+#[command(
+    after_help = "The default profile is ssd_lan. Exits with 5 if no settings keep the leader stable."
+)]
 pub struct Args {
     #[command(flatten)]
     pub machine: MachineArgs,
     #[command(flatten)]
     pub load: LoadArgs,
-    /// In whose settings to speak: store (ours), etcd, consul, nomad, kraft, tikv.
+    /// The system to recommend settings for: store (built in), etcd, consul, nomad, kraft, tikv.
     #[arg(long = "for", value_name = "SYSTEM", default_value = "store", value_parser = systems::named)]
     pub system: &'static System,
-    /// Today's settings: `heartbeat=100ms,election=1s`, or the system's own [default: its defaults].
+    /// Your current settings, as `heartbeat=100ms,election=1s` or with the system's own keys
+    /// [default: the system's defaults].
     #[arg(long, value_name = "KEY=VALUE,...", value_parser = setting, value_delimiter = ',')]
     #[arg(allow_hyphen_values = true)]
     pub now: Vec<(String, String)>,
-    /// What the leader is to live through: `disk_stall 1s`, `pause 500ms 4/month`, `link_slow 2s adds=300ms`.
+    /// A fault that must not cause an election: `disk_stall 1s`, `pause 500ms 4/month`,
+    /// `link_slow 2s adds=300ms`.
     #[arg(long, value_name = "FAULT TIME", value_parser = Trouble::parse)]
     pub survive: Vec<Trouble>,
-    /// Refine the answer for so long, 1s to 1h; a first one is waited for.
+    /// How long to refine the result, 1s to 1h; the first round always completes.
     #[arg(long, value_name = "TIME", default_value = "55s", value_parser = time_within::<1_000, 3_600_000>)]
     pub time: Duration,
-    /// Exactly these seeds, however long they take: the same page every time.
+    /// Run exactly these seeds with no time limit, for reproducible output.
     #[arg(long, value_name = "A..B", value_parser = seeds, conflicts_with = "time")]
     pub seeds: Option<Range<u64>>,
-    /// Worker processes [default: one for each core].
+    /// The number of worker processes [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Where each question gets a folder [default: below target/, or ~/.local/state/wavetank].
+    /// Store each search in a subdirectory of DIR [default: under target/ or
+    /// ~/.local/state/wavetank].
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Write the answer as a page to look at: one file that needs no network.
+    /// Write a self-contained HTML report.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
 
-/// Searches, and prints the result.
+/// Searches for heartbeat and election timeout settings, and prints the result.
 pub fn tune(session: &Session, args: &Args) -> Result<i32, Error> {
     args.report.as_deref().map_or(Ok(()), |path| writable(path, "html"))?;
     let config = TuneConfig {

@@ -7,12 +7,14 @@ use report::interrupt::Interrupt;
 use report::terminal::{err, out};
 use reproduce::results::{self, Config, Totals};
 
-/// `update-results`.
+/// The arguments of `update-results`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Scenarios and reports whose pages are meant; without any, all but the full tables of reports and long studies.
+    /// The scenarios and reports to regenerate [default: everything except the full report tables
+    /// and long studies].
     pub names: Vec<String>,
-    /// Write nothing; print what would change, and exit 1 if anything would. Seeds of a page that fail exit 1 either way.
+    /// Print the differences instead of writing files, and exit with 1 if there are any. Failing
+    /// seeds exit with 1 in either mode.
     #[arg(long)]
     pub check: bool,
 }
@@ -25,7 +27,11 @@ pub fn update_results(session: &Session, args: &Args) -> Result<i32, Error> {
     let totals =
         results::update(session, &config, &interrupt, &mut |change| out(&format!("{change}\n")))?;
     let Some(Totals { pages, differing, failing }) = totals else { return Ok(exit::INTERRUPTED) };
-    let what = if args.check { "differ" } else { "were written" };
-    err(&format!("{pages} pages besides those of studies; {differing} in all {what}\n"));
+    let action = if args.check { "out of date" } else { "written" };
+    err(&format!(
+        "{} generated (excluding studies); {} {action} in total\n",
+        host::human::counted(pages, "pages"),
+        host::human::counted(differing, "files")
+    ));
     Ok(if failing > 0 || (args.check && differing > 0) { exit::SAFETY } else { exit::OK })
 }

@@ -1,4 +1,4 @@
-//! `verify SCENARIO`: runs each seed three times, and checks that the runs are the same.
+//! `verify SCENARIO`: runs each seed three times, and checks that the runs are identical.
 
 use std::ops::Range;
 
@@ -10,20 +10,20 @@ use report::terminal::out;
 
 use crate::args::{ChangeArgs, Format, seed, seeds};
 
-/// `verify`.
+/// The arguments of `verify`.
 #[derive(Debug, Args)]
 pub struct Verify {
-    /// A scenario's name, or a path that ends in .toml.
+    /// A scenario name, or the path of a .toml file.
     pub scenario: String,
-    /// The seed [default: that of --plan, else MADSIM_TEST_SEED, else 0].
+    /// The seed [default: from --plan, else MADSIM_TEST_SEED, else 0].
     #[arg(long, value_parser = seed)]
     pub seed: Option<u64>,
-    /// Several seeds instead: from A up to but not including B.
+    /// Verify a range of seeds, from A up to but excluding B.
     #[arg(long, value_name = "A..B", value_parser = seeds, conflicts_with = "seed")]
     pub seeds: Option<Range<u64>>,
     #[command(flatten)]
     pub changes: ChangeArgs,
-    /// For people or machines.
+    /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }

@@ -1,6 +1,6 @@
-//! Coverage-guided search. A seed that reaches a new pair of node state and fault is run again up to that point,
-//! and with other random draws after it ([`kernel::branch`]). The branch starts after the last new pair, so it
-//! keeps all of them. A branch counts as one seed.
+//! Coverage-guided search. A seed that covers a new pair of node state and fault is rerun up to
+//! that point, and with different random choices after it ([`kernel::branch`]). The branch starts
+//! after the last new pair, so it covers all of them again. A branch counts as one seed.
 //!
 //! Not supported: branches of branches.
 
@@ -10,7 +10,7 @@ use kernel::Time;
 use kernel::branch::Branch;
 use kernel::sweep::coverage::Pair;
 
-/// The coverage of one range of seeds.
+/// Tracks the coverage of one range of seeds, and picks the next branch to run.
 #[derive(Default)]
 pub(super) struct Guide {
     reached: BTreeSet<Pair>,
@@ -19,7 +19,8 @@ pub(super) struct Guide {
 }
 
 impl Guide {
-    /// Records the pairs of a run. `seed` is `None` if the run was a branch.
+    /// Records the (node state, fault) pairs that a run covered. `seed` is `None` if the run was a
+    /// branch.
     pub fn learn(&mut self, seed: Option<u64>, pairs: BTreeMap<Pair, Time>) {
         let new =
             pairs.into_iter().filter_map(|(pair, at)| self.reached.insert(pair).then_some(at));
@@ -32,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_seed_with_a_new_pair_is_branched_and_after_the_last_of_them() {
+    fn seed_with_new_coverage_branches_after_the_last_new_pair() {
         let pairs = |all: &[(&str, Time)]| {
             all.iter().map(|(state, at)| ((state.to_string(), "crash".to_string()), *at)).collect()
         };

@@ -1,4 +1,5 @@
-//! The result of a search as one JSON object. A censored quantile is null.
+//! The result of a bug search as one JSON object. A quantile that is only a lower bound (censored)
+//! is null.
 
 use serde::Serialize;
 
@@ -19,7 +20,7 @@ struct Object<'a> {
 #[derive(Serialize)]
 struct Bug<'a> {
     plant: &'a str,
-    /// The share of ranges with a catch.
+    /// The fraction of ranges in which the bug was caught.
     caught: f64,
     check: Option<&'a str>,
     seeds_p50: Option<u64>,
@@ -31,7 +32,7 @@ struct Bug<'a> {
     shrunk_ops: Option<usize>,
 }
 
-/// The output of `plants --format json`.
+/// Renders the output of `plants --format json`.
 pub fn json(result: &SearchResult) -> String {
     kernel::json::line(&Object {
         plants: result.bugs.iter().map(bug).collect(),

@@ -1,7 +1,7 @@
-//! The search of one range of seeds, and its waiting time.
+//! Searches one range of seeds, and measures the waiting time until the bug is caught.
 //!
-//! A range without a catch is right-censored, as in survival analysis. Censored times sort above all others, so a
-//! quantile is either an observed value or only a lower bound.
+//! A range in which the bug is not caught is right-censored, as in survival analysis. Censored
+//! times sort above all others, so a quantile is either an observed value or only a lower bound.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use kernel::error::Error;
 /// The number of ranges into which the seeds are split.
 pub(super) const RANGES: u64 = 20;
 
-/// A failing seed.
+/// A seed that caught the bug, and the check that failed.
 #[derive(Clone, Debug)]
 pub(super) struct Catch {
     pub check: String,
@@ -32,7 +32,8 @@ pub(super) struct RangeResult {
     pub wall: Duration,
 }
 
-/// Runs seeds until one is a catch or an error. Returns `None` if `stop` ended the search.
+/// Runs seeds until one catches the bug or returns an error. Returns `None` if `stop` ended the
+/// search.
 pub(super) fn search_range(
     range: u64,
     seeds: Range<u64>,
@@ -55,17 +56,17 @@ pub(super) fn search_range(
     Ok(Some(RangeResult { range, seeds: run, caught, wall: started.elapsed() }))
 }
 
-/// A waiting time, which may be censored.
+/// The number of seeds or the CPU time until a bug was caught, or a lower bound if it was not.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Wait<T> {
-    /// The time until the catch.
+    /// The bug was caught after this long.
     Caught(T),
-    /// The time spent without a catch: a lower bound.
+    /// The bug was still not caught after this long: a lower bound.
     Above(T),
 }
 
 impl<T: Copy> Wait<T> {
-    /// The waiting time of a range in which `spent` was used.
+    /// Returns `spent` as a waiting time, censored if the range did not catch the bug.
     pub fn of(result: &RangeResult, spent: T) -> Wait<T> {
         if result.caught.is_some() { Wait::Caught(spent) } else { Wait::Above(spent) }
     }
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_values_that_occurred() {
+    fn quantiles_use_nearest_rank() {
         let twenty: Vec<u64> = (1..=20).collect();
         assert_eq!(quantile(&twenty, 50), Some(&10));
         assert_eq!(quantile(&twenty, 95), Some(&19));
@@ -138,22 +139,22 @@ mod tests {
     }
 
     #[test]
-    fn a_range_without_a_catch_is_longer_than_any_with_one() {
+    fn censored_ranges_sort_above_all_catches() {
         assert_eq!(quantiles(&[(2, false); 20]), [None, None]);
-        // A catch in the last seed of a range comes before a range of the same length without one.
+        // A catch in a range's last seed sorts before a censored range of the same length.
         let mut all = vec![(500, true); 19];
         all.push((500, false));
         assert_eq!(quantiles(&all), [Some(500), Some(500)]);
         all[3].1 = false;
         assert_eq!(quantiles(&all), [Some(500), None]);
-        // A stretch that is short because seeds are few is no quick catch.
+        // A short range without a catch must not count as a quick catch.
         assert_eq!(quantiles(&[(2, false), (2, false), (7, true)]), [None, None]);
         let above = Wait::Above(500).show(grouped);
         assert_eq!((above.as_str(), Wait::Caught(7).show(grouped).as_str()), ("> 500", "7"));
     }
 
     #[test]
-    fn a_seed_that_cannot_be_run_has_not_escaped() {
+    fn unrunnable_seed_is_an_error_and_not_a_miss() {
         let go_on = || false;
         let tried = |bad: u64| {
             search_range(0, 0..9, &go_on, &mut |seed| match seed {

@@ -14,17 +14,17 @@ use super::target::Skipped;
 pub struct SearchResult {
     /// The bugs for which at least one range was finished.
     pub(super) bugs: Vec<BugResult>,
-    /// How many bugs were to be searched for.
+    /// The number of bugs that were selected for the search.
     pub(super) targets: usize,
     pub(super) skipped: Vec<Skipped>,
     pub(super) seeds: Range<u64>,
     pub(super) elapsed: Duration,
-    /// Whether some range was not finished.
+    /// Whether the search stopped before all ranges were finished.
     pub(super) cut_short: bool,
 }
 
 impl SearchResult {
-    /// 0 if every bug was caught, else [`exit::NOT_SHOWN`].
+    /// Returns 0 if every bug was caught, or else [`exit::NOT_SHOWN`].
     pub fn exit_code(&self) -> i32 {
         if self.caught() == self.targets { exit::OK } else { exit::NOT_SHOWN }
     }
@@ -46,14 +46,14 @@ pub(super) struct ShrunkSize {
 pub(super) struct BugResult {
     pub name: &'static str,
     pub ranges: usize,
-    /// How many ranges had a catch.
+    /// The number of ranges in which the bug was caught.
     pub caught: usize,
     /// The check that caught the bug most often.
     pub check: Option<String>,
     pub seeds_p50: Wait<u64>,
     pub seeds_p95: Wait<u64>,
     pub cpu_s_p50: Wait<f64>,
-    /// Catches per seed. It is biased slightly upwards, because a range ends with its catch.
+    /// Catches per seed. It is biased slightly upwards, because a range stops at its first catch.
     pub rate: f64,
     /// The 95% Wilson interval of `rate`.
     pub rate_interval: (f64, f64),
@@ -61,7 +61,8 @@ pub(super) struct BugResult {
 }
 
 impl BugResult {
-    /// `cpu_share` converts wall time to CPU time. Returns `None` if `ranges` is empty.
+    /// Computes the statistics. `cpu_fraction` is CPU time divided by wall time. Returns `None` if
+    /// `ranges` is empty.
     pub fn new(
         name: &'static str,
         ranges: &[RangeResult],

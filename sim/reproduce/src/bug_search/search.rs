@@ -1,4 +1,4 @@
-//! Searches all ranges of all bugs on several threads, then shrinks one catch of each bug.
+//! Searches all seed ranges for all bugs on several threads, then shrinks one failing seed per bug.
 
 use std::fs;
 use std::ops::Range;
@@ -17,16 +17,17 @@ use super::target::{Skipped, Target, select};
 /// Clock ticks per second in /proc/self/stat.
 const TICKS: f64 = 100.0;
 
-/// What to search for, and for how long.
+/// The configuration of a bug search.
 #[derive(Debug)]
 pub struct Config {
-    /// The names of the injected bugs. Empty selects all but the neutral ones.
+    /// The names of the injected bugs. If empty, all except the harmless `neutral_*` ones are
+    /// selected.
     pub bugs: Vec<String>,
     /// The seeds, which are split into 20 ranges.
     pub seeds: Range<u64>,
     /// The time limit of the whole search.
     pub budget: Option<Duration>,
-    /// The time limit for shrinking one catch of each bug. Zero disables shrinking.
+    /// The time limit for shrinking one failing seed per bug. Zero disables shrinking.
     pub shrink_budget: Duration,
     /// Branch from seeds that reach new coverage.
     pub guided: bool,
@@ -34,7 +35,7 @@ pub struct Config {
     pub jobs: usize,
 }
 
-/// A search whose config has been checked.
+/// A validated bug search, ready to run.
 pub struct Search<'a> {
     session: &'a Session,
     config: Config,
@@ -45,7 +46,7 @@ pub struct Search<'a> {
 
 /// The results so far.
 struct State {
-    /// One for each target.
+    /// The results for each bug, in the order of `Search::targets`.
     bugs: Vec<BugState>,
     skipped: Vec<Skipped>,
     seeds: Range<u64>,
@@ -66,8 +67,10 @@ impl<'a> Search<'a> {
         let Range { start, end } = config.seeds;
         let range_length = (end - start) / RANGES;
         if range_length == 0 {
-            let text =
-                format!("{start}..{end} cannot be cut into {RANGES} ranges; give more seeds");
+            let text = format!(
+                "cannot split seeds {start}..{end} into {RANGES} ranges; give a larger \
+                     --seeds range"
+            );
             return Err(Error::usage(text));
         }
         let (targets, skipped) = select(session, &config.bugs)?;
@@ -83,7 +86,8 @@ impl<'a> Search<'a> {
         Ok(Search { session, config, targets, range_length, state: Arc::new(Mutex::new(state)) })
     }
 
-    /// A handle with which any thread can take the result, also while seeds are still running.
+    /// Returns a handle with which any thread can take the result, even while seeds are still
+    /// running.
     pub fn handle(&self) -> SearchHandle {
         SearchHandle(self.state.clone())
     }
@@ -117,7 +121,7 @@ impl<'a> Search<'a> {
             }
         };
         each(targets.len() * RANGES as usize, config.jobs, &stop, search, |_, ()| ());
-        // The seed of a catch in a branch does not fail by itself.
+        // Guided searches are not shrunk: if a branch caught the bug, its seed alone does not fail.
         if !config.shrink_budget.is_zero() && !config.guided {
             self.shrink_first_catches(interrupted, &stop);
         }
@@ -168,7 +172,8 @@ impl State {
 pub struct SearchHandle(Arc<Mutex<State>>);
 
 impl SearchHandle {
-    /// Returns the result of the finished ranges. Only the first call on any handle of a search gets it.
+    /// Returns the result of the finished ranges. Later calls on any handle of the same search
+    /// return `None`.
     pub fn finish(&self) -> Option<SearchResult> {
         let mut state = locked(&self.0);
         state.progress.take()?.clear();
@@ -186,10 +191,11 @@ impl SearchHandle {
     }
 }
 
-/// CPU time of this process, in seconds, if /proc has it.
+/// Returns the CPU time of this process in seconds, if /proc is available.
 fn cpu_seconds() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The name in parentheses may hold anything; user and system time are the 12th and 13th field after it.
+    // The `comm` field in parentheses may contain anything. utime and stime are the 12th and 13th
+    // fields after it.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let ticks = |i: usize| fields.get(i)?.parse::<f64>().ok();
     Some((ticks(11)? + ticks(12)?) / TICKS)
@@ -200,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_process_has_used_a_core() {
+    fn cpu_time_is_readable() {
         assert!(cpu_seconds().is_some_and(|s| s >= 0.0));
     }
 }

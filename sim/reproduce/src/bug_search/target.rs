@@ -18,36 +18,38 @@ use super::range::{Catch, RangeResult, search_range};
 
 /// The name prefix of the scenarios of the default sweep.
 pub(super) const SWARM: &str = "swarm";
-/// The name prefix of injected changes that are not bugs. They are searched for only by name.
+/// The name prefix of injected changes that are harmless. They are searched for only if named
+/// explicitly.
 const NEUTRAL: &str = "neutral_";
 
-/// An injected bug and its node's default sweep.
+/// An injected bug, and the `swarm*` scenarios of its node.
 pub(super) struct Target {
     pub word: &'static str,
     pub swarms: Vec<Arc<Scenario>>,
 }
 
-/// Bugs that are not searched for, because their node has no default sweep.
+/// Bugs that are not searched for, because their node has no `swarm*` scenario.
 #[derive(Clone, Serialize)]
 pub(super) struct Skipped {
     pub node: &'static str,
     pub plants: Vec<&'static str>,
 }
 
-/// Pairs each bug in `words`, or each but the neutral ones if `words` is empty, with its node's default sweep.
+/// Pairs each named bug with the `swarm*` scenarios of its node. If `names` is empty, selects all
+/// bugs except the `neutral_*` ones.
 pub(super) fn select(
     session: &Session,
     words: &[String],
 ) -> Result<(Vec<Target>, Vec<Skipped>), Error> {
     let all = || session.registry.nodes.iter().flat_map(|n| n.plants).map(|p| p.0);
     for word in words {
-        known(word, all(), "no node has a plant")?;
+        known(word, all(), "unknown injected bug")?;
     }
     let mut swarms = Vec::new();
     for name in session.library.scenario_names().iter().filter(|n| n.starts_with(SWARM)) {
         swarms.push(session.scenario(name, &[])?);
     }
-    // Nodes may share bugs; it is enough that one of them has a default sweep.
+    // Several nodes may share a bug. It is enough that one of them has a `swarm*` scenario.
     let swept = |word: &str| {
         let mut nodes =
             session.registry.nodes.iter().filter(|n| n.plants.iter().any(|p| p.0 == word));
@@ -74,7 +76,10 @@ pub(super) fn select(
         if let Some(word) = alone.first()
             && !words.is_empty()
         {
-            let text = format!("{word}: node `{}` has no scenario named {SWARM}*", node.word);
+            let text = format!(
+                "cannot search for {word}: node `{}` has no scenario named {SWARM}*",
+                node.word
+            );
             return Err(Error::usage(text));
         }
         if !alone.is_empty() {
@@ -82,13 +87,13 @@ pub(super) fn select(
         }
     }
     if targets.is_empty() {
-        return Err(Error::usage("there are no plants to search for"));
+        return Err(Error::usage("there are no injected bugs to search for"));
     }
     Ok((targets, skipped))
 }
 
 impl Target {
-    /// The options of a run with this bug injected.
+    /// Returns the options for running `seed` with this bug injected.
     pub fn options(&self, seed: u64) -> Options {
         Options { plants: vec![self.word.to_string()], trace: Trace::Ops, ..Options::seed(seed) }
     }

@@ -7,15 +7,15 @@ use super::range::RANGES;
 use super::result::SearchResult;
 use super::target::{SWARM, Skipped};
 
-/// The output of `plants`.
+/// Renders the output of `plants`.
 pub fn text(result: &SearchResult) -> String {
     let heads =
-        ["plant", "check", "caught", "seeds p50", "p95", "cpu p50", "rate", "95 %", "shrunk to"];
+        ["bug", "check", "caught", "seeds p50", "p95", "cpu p50", "rate", "95% CI", "shrunk to"];
     let mut lines = vec![row(heads)];
     for bug in &result.bugs {
-        let percent = |share: f64| format!("{:.2} %", share * 100.0);
+        let percent = |share: f64| format!("{:.2}%", share * 100.0);
         let interval =
-            format!("{:.2}..{:.2} %", bug.rate_interval.0 * 100.0, bug.rate_interval.1 * 100.0);
+            format!("{:.2}..{:.2}%", bug.rate_interval.0 * 100.0, bug.rate_interval.1 * 100.0);
         lines.push(row([
             bug.name,
             bug.check.as_deref().unwrap_or("-"),
@@ -26,7 +26,8 @@ pub fn text(result: &SearchResult) -> String {
             &percent(bug.rate),
             &interval,
             &bug.shrunk.map_or("-".into(), |size| {
-                format!("{} faults, {} ops", size.faults, size.operations)
+                let faults = host::human::counted(size.faults, "faults");
+                format!("{faults}, {}", host::human::counted(size.operations, "ops"))
             }),
         ]));
     }
@@ -34,18 +35,18 @@ pub fn text(result: &SearchResult) -> String {
     let seconds = result.elapsed.as_secs_f64();
     let mut text = table(lines, 0, Some(2));
     text.push_str(&format!(
-        "\n{caught} of {} plants caught, in {seconds:.0} s; a range has {} seeds\n",
-        result.targets,
-        grouped((result.seeds.end - result.seeds.start) / RANGES)
+        "\n{caught} of {} caught in {seconds:.0} s; {} per range\n",
+        host::human::counted(result.targets, "injected bugs"),
+        host::human::counted((result.seeds.end - result.seeds.start) / RANGES, "seeds")
     ));
     if result.cut_short {
-        text.push_str("cut short: not every plant was searched for in every range\n");
+        text.push_str("incomplete: the search stopped before all ranges were finished\n");
     }
     for Skipped { node, plants } in &result.skipped {
-        let n = plants.len();
-        let of = plants.join(", ");
+        let count = host::human::counted(plants.len(), "bugs");
+        let names = plants.join(", ");
         text.push_str(&format!(
-            "left out: {n} of node `{node}`, which has no scenario named {SWARM}*: {of}\n"
+            "skipped {count} of node `{node}`, which has no scenario named {SWARM}*: {names}\n"
         ));
     }
     text

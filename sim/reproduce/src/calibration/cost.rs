@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::environment::Environment;
 
-/// The measured costs. Serialized, this is the output of `calibrate --format json`.
+/// The measured costs. They serialise to the output of `calibrate --format json`.
 #[derive(Serialize)]
 pub struct Costs {
     #[serde(flatten)]
@@ -25,7 +25,7 @@ pub(super) struct KindCost {
     pub unit: &'static str,
     #[serde(skip)]
     pub unit_bytes: u64,
-    /// The marginal cost of a unit, or the base cost if a unit has no bytes.
+    /// The cost of one more `unit`, such as a record, or the base cost if `unit_bytes` is 0.
     pub unit_ns: f64,
     pub pieces: Vec<Timing>,
 }
@@ -51,7 +51,7 @@ impl KindCost {
     }
 }
 
-/// The time that a kind of work takes at one size.
+/// The timing of one kind of work at one input size.
 #[derive(Serialize)]
 pub(super) struct Timing {
     pub bytes: u64,
@@ -63,7 +63,7 @@ pub(super) struct Timing {
 }
 
 impl Timing {
-    /// `samples_ns` has one entry for each round, and must not be empty.
+    /// Computes the quartiles of `samples_ns`, which has one entry per round and must not be empty.
     pub fn new(bytes: u64, times: u64, samples_ns: Vec<f64>) -> Timing {
         let [p25_ns, median_ns, p75_ns] = quartiles(samples_ns);
         Timing { bytes, times, p25_ns, median_ns, p75_ns }
@@ -72,10 +72,10 @@ impl Timing {
 
 fn quartiles(mut values: Vec<f64>) -> [f64; 3] {
     values.sort_by(f64::total_cmp);
-    [1, 2, 3].map(|q| *quantile(&values, q * 250_000).expect("there is a sample"))
+    [1, 2, 3].map(|q| *quantile(&values, q * 250_000).expect("there is at least one sample"))
 }
 
-/// `base + bytes * per_mb / 1 MB`, in nanoseconds.
+/// A linear cost: `base + bytes * per_mb / 1 MB`, in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Line {
     base: f64,
@@ -83,8 +83,8 @@ struct Line {
 }
 
 impl Line {
-    /// The non-negative least-squares line. Errors are relative, or the largest size would decide the cost of
-    /// the smallest.
+    /// Fits a non-negative least-squares line. It minimises relative errors, because absolute
+    /// errors would let the largest size dominate the fit.
     fn through(points: &[(f64, f64)]) -> Line {
         if let [(_, ns)] = points {
             return Line { base: *ns, per_mb: 0.0 };
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_found_and_is_never_negative() {
+    fn fitted_line_is_accurate_and_non_negative() {
         let exact: Vec<(f64, f64)> = [256.0, 4e3, 6e4].map(|x| (x, 400.0 + x * 0.5)).to_vec();
         let line = Line::through(&exact);
         assert!((line.base - 400.0).abs() < 1e-6 && (line.per_mb - 5e5).abs() < 1e-3, "{line:?}");
@@ -127,8 +127,8 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_piece_does_not_drown_the_shortest() {
-        // 1 % of error at the longest is fifty times the shortest.
+    fn largest_size_does_not_dominate_the_fit() {
+        // A 1% error at the largest size is many times the whole cost of the smallest.
         let points = [(256.0, 520.0), (4_096.0, 2_448.0), (1e6, 505_500.0)];
         let line = Line::through(&points);
         assert!((380.0..420.0).contains(&line.base), "{line:?}");

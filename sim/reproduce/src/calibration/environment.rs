@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde::Serialize;
 
-/// The toolchain of this build. The file is a symlink inside the crate, so that the crate can be packaged.
+/// The toolchain file of this build. It is a symlink inside the crate, so that the crate can be
+/// packaged.
 const TOOLCHAIN: &str = include_str!("../rust-toolchain.toml");
 
 #[derive(Serialize)]
@@ -22,7 +23,7 @@ impl Environment {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
         let cpu = read("/proc/cpuinfo");
         let cpu = cpu.lines().find_map(|l| l.strip_prefix("model name")?.split_once(':'));
-        let cpu = cpu.map_or("an unknown processor", |(_, model)| model.trim()).to_string();
+        let cpu = cpu.map_or("an unknown CPU", |(_, model)| model.trim()).to_string();
         let channel = TOOLCHAIN.lines().find_map(|l| l.strip_prefix("channel = "));
         let load = read("/proc/loadavg");
         Environment {

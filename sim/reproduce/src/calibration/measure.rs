@@ -16,16 +16,16 @@ use super::environment::Environment;
 /// The minimum duration of a round.
 const ROUND: Duration = Duration::from_millis(2);
 
-/// How to calibrate.
+/// The configuration of a calibration.
 #[derive(Debug)]
 pub struct Config {
-    /// How often each piece is timed; at least 1.
+    /// How many times each benchmark is timed; at least 1.
     pub rounds: u64,
     /// The date to record, as YYYY-MM-DD.
     pub date: String,
 }
 
-/// A kind of work at one size.
+/// One kind of work at one input size.
 struct Piece {
     bytes: u64,
     job: Job,
@@ -35,7 +35,7 @@ struct Piece {
     samples_ns: Vec<f64>,
 }
 
-/// A kind of work at all its sizes.
+/// One kind of work, with a benchmark for each input size.
 struct Kind {
     work: Calibration,
     pieces: Vec<Piece>,
@@ -46,7 +46,7 @@ pub fn run(registry: &Registry, config: Config) -> Result<Costs, Error> {
     let Config { rounds, date } = config;
     let environment = Environment::detect(date);
     if registry.calibrations.is_empty() {
-        return Err(Error::usage("no node offers anything to be measured"));
+        return Err(Error::usage("nothing to calibrate: no node registers a calibration"));
     }
     let mut kinds = Vec::new();
     for Kind { work, pieces } in measure(registry.calibrations.clone(), rounds)? {
@@ -56,7 +56,7 @@ pub fn run(registry: &Registry, config: Config) -> Result<Costs, Error> {
     Ok(Costs { environment, rounds, kinds })
 }
 
-/// Runs all rounds in a task of a real host.
+/// Runs all rounds in a task on a real (not simulated) host.
 fn measure(works: Vec<Calibration>, rounds: u64) -> Result<Vec<Kind>, Error> {
     let failure = |text: String| Error::new(exit::IO, format!("calibrate: {text}"));
     let machine = Machine::diskless("calibrate").start().map_err(|e| failure(e.to_string()))?;
@@ -91,7 +91,7 @@ fn measure(works: Vec<Calibration>, rounds: u64) -> Result<Vec<Kind>, Error> {
     kinds
 }
 
-/// Prepares every piece and finds how many repetitions fill a round.
+/// Prepares every benchmark and finds how many repetitions fill a round.
 async fn prepare(host: &Host, works: Vec<Calibration>) -> Vec<Kind> {
     let mut kinds = Vec::new();
     for work in works {

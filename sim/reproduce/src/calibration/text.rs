@@ -4,11 +4,11 @@ use report::table::{row, table};
 
 use super::cost::Costs;
 
-/// The output of `calibrate`.
+/// Renders the output of `calibrate`.
 pub fn text(costs: &Costs) -> String {
     let Costs { environment, rounds, kinds } = costs;
     let mut rows =
-        vec![row(["kind", "bytes", "median", "quartiles", "base", "per MB", "one more"])];
+        vec![row(["kind", "bytes", "median", "quartiles", "base", "per MB", "per unit"])];
     for kind in kinds {
         for (i, piece) in kind.pieces.iter().enumerate() {
             let is_last = i + 1 == kind.pieces.len();
@@ -20,12 +20,12 @@ pub fn text(costs: &Costs) -> String {
                 &format!("{}..{}", time(piece.p25_ns), time(piece.p75_ns)),
                 &on_last(time(kind.base_ns)),
                 &on_last(time(kind.per_mb_ns)),
-                &on_last(format!("{} a {}", time(kind.unit_ns), kind.unit)),
+                &on_last(format!("{} per {}", time(kind.unit_ns), kind.unit)),
             ]));
         }
     }
     format!(
-        "measured {environment}; load {} before\n{rounds} rounds of each piece\n\n{}",
+        "measured {environment}; load average {} at the start\n{rounds} rounds per benchmark\n\n{}",
         environment.load,
         table(rows, 2, Some(1))
     )

@@ -16,7 +16,7 @@ struct Line<'a> {
     differs: &'a str,
     symptoms: &'a [String],
     cure: &'a str,
-    /// The run and its cure, as [`kernel::outcome::Outcome::json`] serializes them.
+    /// The runs with and without the fix, as [`kernel::outcome::Outcome::json`] serialises them.
     #[serde(skip_serializing_if = "Option::is_none")]
     run: Option<serde_json::Value>,
     /// Why the incident could not be run.
@@ -30,7 +30,7 @@ struct Line<'a> {
     unlike: Option<&'a [String]>,
 }
 
-/// The output of `incidents --format json`.
+/// Renders the output of `incidents --format json`.
 pub fn json(matches: &Matches) -> String {
     matches.entries.iter().map(line).collect()
 }

@@ -3,11 +3,12 @@
 use kernel::library::Told;
 use kernel::scenario::Incident;
 
-/// Words match if this many leading characters do, as in "stops" and "stopped".
+/// The number of leading characters of a keyword that must match, so that "stops" finds "stopped".
 const STEM: usize = 4;
 
-/// The incidents that contain all `words` or, failing that, whose symptom contains several of them. Of those,
-/// only the ones whose symptom contains the most are returned.
+/// Returns the incidents that contain all `words` or, if there are none, those whose symptom
+/// contains at least two. Among these, only the incidents with the most words in their symptom are
+/// kept.
 pub(super) fn best_matches<'a>(all: &'a [Told], words: &[String]) -> Vec<&'a Told> {
     let words = words.join(" ").to_lowercase();
     let stem = |word: &str| {

@@ -1,5 +1,6 @@
-//! The user's own metrics, compared with the symptoms of incidents. They are given as the JSON of a run, or as
-//! TOML with the names that `list` prints: `no_ack_max = "40s"`, `violates = ["acked_durable"]`.
+//! Compares the user's own metrics with the symptoms of incidents. The metrics are given as the
+//! JSON of a run, or as TOML with the names that `list` prints: `no_ack_max = "40s"`,
+//! `violates = ["acked_durable"]`.
 //!
 //! Not supported: the metric names of other systems.
 
@@ -16,7 +17,7 @@ use kernel::scenario::{Compare, Symptom};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
-/// What the user observed.
+/// The metrics and check violations that the user observed.
 #[derive(Default)]
 pub(super) struct Observed {
     measures: Vec<Measure>,
@@ -29,23 +30,24 @@ pub(super) struct Observed {
 pub(super) struct Similarity {
     pub holds: Vec<String>,
     pub fails: Vec<String>,
-    /// How many symptoms the observations say nothing about.
+    /// The number of symptoms for which there is no observation.
     pub unmeasured: usize,
 }
 
 impl Observed {
-    /// Reads a file in either format.
+    /// Reads observations from a JSON or TOML file.
     pub fn read(path: &Path, registry: &Registry) -> Result<Observed, Error> {
         let name = path.display().to_string();
         let text = text::read(path)?;
         let observed = if text.trim_start().starts_with('{') {
-            from_json(&text, registry).map_err(|e| Error::data(format!("{name}: not JSON: {e}")))?
+            from_json(&text, registry)
+                .map_err(|e| Error::data(format!("{name}: invalid JSON: {e}")))?
         } else {
             from_toml(&name, &text, registry).map_err(|all| Error::data(join(&all)))?
         };
         if observed.measures.is_empty() && observed.violated.is_empty() {
             return Err(Error::data(format!(
-                "{name}: no measure; write for example no_ack_max = \"40s\""
+                "{name}: no metrics found; add a line such as no_ack_max = \"40s\""
             )));
         }
         Ok(observed)
@@ -59,9 +61,9 @@ impl Observed {
                 Some((name, compare, value)) => {
                     let measure = self.measures.iter().find(|measure| measure.name == name);
                     let holds = measure.map(|measure| Symptom::holds(compare, value, measure));
-                    holds
-                        .transpose()
-                        .map_err(|_| format!("{name}: write it with a unit as in `{value}`"))?
+                    holds.transpose().map_err(|_| {
+                        format!("{name}: wrong or missing unit; use one like that of `{value}`")
+                    })?
                 }
                 None => self
                     .violated
@@ -146,7 +148,7 @@ fn from_toml(file: &str, text: &str, registry: &Registry) -> Result<Observed, Ve
             Some((value, unit)) => observed.measures.push(Measure { name, value, unit }),
             None => reader.problem(
                 name,
-                format!("`{text}` is neither a number from 0 up, a time nor a size"),
+                format!("`{text}` is not a non-negative number, a duration or a size"),
             ),
         }
     }

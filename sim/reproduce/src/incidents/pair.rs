@@ -1,4 +1,4 @@
-//! Runs an incident's scenario and its cure under the same seed.
+//! Runs an incident's scenario with and without its fix, using the same seed.
 
 use std::sync::Arc;
 
@@ -40,7 +40,8 @@ impl RunPair {
         worst([self.uncured.exit_code(), self.cured.exit_code()])
     }
 
-    /// The value of each of the incident's symptoms in one of the two runs, and the verdict if that run failed.
+    /// Describes each of the incident's symptoms as measured in `outcome`, followed by the verdict
+    /// if that run failed.
     pub fn measured(&self, outcome: &Outcome) -> Vec<String> {
         let one = |(_, symptom): &(String, Symptom)| match symptom {
             Symptom::Measured { name, .. } => {

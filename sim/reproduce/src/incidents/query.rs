@@ -14,18 +14,19 @@ use super::keywords::best_matches;
 use super::observed::{Observed, Similarity};
 use super::pair::RunPair;
 
-/// Which incidents to find.
+/// The criteria for selecting incidents.
 #[derive(Debug)]
 pub struct Query {
-    /// The name of one incident or of its cure, or keywords. Empty selects all incidents.
+    /// The name of one incident or of its fix, or keywords to search for. If empty, all incidents
+    /// are selected.
     pub words: Vec<String>,
     /// A file of the user's own metrics. Only incidents with a matching symptom are listed, best match first.
     pub like: Option<PathBuf>,
-    /// Run each listed incident and its cure.
+    /// Whether to run each listed incident with and without its fix.
     pub run: bool,
-    /// The seed of all runs.
+    /// The seed for all runs.
     pub seed: u64,
-    /// The trace to record if the query names one incident.
+    /// The trace level to record if the query names one incident.
     pub trace: Trace,
 }
 
@@ -40,12 +41,13 @@ pub(super) struct Entry {
     pub incident: Told,
     /// How the user's metrics compare with the symptoms, if any were given.
     pub similarity: Option<Similarity>,
-    /// The runs, if they were asked for, or why they are impossible on this machine.
+    /// The runs, if they were requested, or the error that prevents them on this machine.
     pub runs: Option<Result<RunPair, Error>>,
 }
 
 impl Matches {
-    /// The worst exit code of all runs. An incident that could not be run is an error only if the query named it.
+    /// Returns the worst exit code of all runs. An incident that could not be run is an error only
+    /// if the query named it.
     pub fn into_exit_code(self) -> Result<i32, Error> {
         let mut code = exit::OK;
         for runs in self.entries.into_iter().filter_map(|entry| entry.runs) {
@@ -73,7 +75,7 @@ pub fn find(session: &Session, query: &Query) -> Result<Matches, Error> {
     let mut entries: Vec<Entry> = best_matches(&all, &query.words).into_iter().map(entry).collect();
     if entries.is_empty() && !query.words.is_empty() {
         let names = all.iter().map(|incident| incident.name.as_str());
-        known(&query.words.join(" "), names, "no incident is called, or has the words,")?;
+        known(&query.words.join(" "), names, "no incident has the name or keywords")?;
     }
     if let Some(path) = &query.like {
         rank_by_similarity(session, path, &mut entries)?;

@@ -1,4 +1,4 @@
-//! Incidents as terminal text: a list grouped by symptom, or the page of one incident.
+//! Incidents as terminal text: a list grouped by symptom, or the details of one incident.
 
 use host::text::quoted;
 use kernel::library::Told;
@@ -13,12 +13,12 @@ use super::observed::Similarity;
 use super::pair::RunPair;
 use super::query::{Entry, Matches};
 
-/// The widths of the list's columns, in characters: reported, ours, cure.
+/// The widths of the list's columns, in characters: reported, simulated, fix.
 const WIDTHS: [usize; 3] = [50, 32, 34];
-/// The width of a page, in characters.
+/// The width of the detail view, in characters.
 const WIDTH: usize = 110;
 
-/// The output of `incidents`.
+/// Renders the output of `incidents`.
 pub fn text(session: &Session, matches: &Matches, paint: Paint) -> String {
     match &matches.entries[..] {
         [entry] if matches.by_name => page(session, entry, paint),
@@ -26,7 +26,7 @@ pub fn text(session: &Session, matches: &Matches, paint: Paint) -> String {
     }
 }
 
-/// The columns of an entry: reported, ours, cure.
+/// Returns an entry's cells: reported, simulated, fix.
 fn cells(entry: &Entry) -> Vec<String> {
     let Told { name, report, symptoms, .. } = &entry.incident;
     let reported =
@@ -38,12 +38,12 @@ fn cells(entry: &Entry) -> Vec<String> {
             ours = pair.measured(&pair.uncured);
             cure.extend(pair.measured(&pair.cured).iter().map(|text| format!("-> {text}")));
         }
-        Some(Err(_)) => ours.push("(not run: its page says why)".to_string()),
+        Some(Err(_)) => ours.push("(not run; show it by name for the reason)".to_string()),
         None => {}
     }
     if let Some(Similarity { holds, fails, .. }) = &entry.similarity {
-        ours.extend(holds.iter().map(|text| format!("yours: {text}")));
-        ours.extend(fails.iter().map(|text| format!("not yours: {text}")));
+        ours.extend(holds.iter().map(|text| format!("matches yours: {text}")));
+        ours.extend(fails.iter().map(|text| format!("differs from yours: {text}")));
     }
     let cell = |(texts, width): (Vec<String>, usize)| {
         let lines = texts.iter().map(|text| wrapped(text, 0, width)).collect::<String>();
@@ -52,7 +52,7 @@ fn cells(entry: &Entry) -> Vec<String> {
     [reported, ours, cure].into_iter().zip(WIDTHS).map(cell).collect()
 }
 
-/// What was reported, with its duration if that is known.
+/// Returns the published description of the incident, with its duration if known.
 fn reported_with_duration(report: &Incident) -> String {
     match report.lasted.0.as_str() {
         "" => report.reported.0.clone(),
@@ -61,21 +61,22 @@ fn reported_with_duration(report: &Incident) -> String {
 }
 
 fn list(entries: &[Entry], program: &str, paint: Paint) -> String {
-    let Some(first) = entries.first() else { return "no incident is like that\n".to_string() };
+    let Some(first) = entries.first() else { return "no matching incidents\n".to_string() };
     let mut text = String::new();
     for group in entries.chunk_by(|a, b| a.incident.report.symptom == b.incident.report.symptom) {
         text.push_str(&format!("{}\n", paint.bold(&group[0].incident.report.symptom.0)));
-        let rows = [row(["reported", "ours", "cure"])].into_iter().chain(group.iter().map(cells));
+        let rows =
+            [row(["reported", "simulated", "fix"])].into_iter().chain(group.iter().map(cells));
         text.push_str(&table(rows.collect(), 2, None));
     }
-    let count = entries.len();
+    let count = host::human::counted(entries.len(), "incidents");
     let name = quoted(&first.incident.name);
     text + &format!(
-        "{count} listed. One of them, with its source and its story: {program} incidents {name}\n"
+        "{count} listed. To see one with its source and timeline: {program} incidents {name}\n"
     )
 }
 
-/// What the published report says, followed by the report of the run.
+/// Renders one incident: the published account, followed by the report of its run.
 fn page(session: &Session, entry: &Entry, paint: Paint) -> String {
     let incident = &entry.incident;
     let pair = entry.runs.as_ref().and_then(|runs| runs.as_ref().ok());
@@ -87,10 +88,10 @@ fn page(session: &Session, entry: &Entry, paint: Paint) -> String {
         ("system", report.system.0.clone()),
         ("source", report.source.0.clone()),
         ("reported", reported_with_duration(report)),
-        ("ours", measured(|pair| &pair.uncured)),
-        ("their cure", report.remedy.0.clone()),
-        ("ours, cured", format!("{} ({})", measured(|pair| &pair.cured), incident.cure)),
-        ("we differ", report.differs.0.clone()),
+        ("simulated", measured(|pair| &pair.uncured)),
+        ("their fix", report.remedy.0.clone()),
+        ("with fix", format!("{} ({})", measured(|pair| &pair.cured), incident.cure)),
+        ("differences", report.differs.0.clone()),
     ];
     let rows =
         lines.iter().map(|(name, text)| row([name, wrapped(text, 0, WIDTH - 15).trim_end()]));

@@ -1,13 +1,16 @@
-//! Fits a report's constants on one scenario, to see how well they then predict the others.
+//! Fits a report's constants on one scenario, to see how well they then predict the other
+//! scenarios.
 //!
-//! The constants are those that the profile marks as fitted on rows of the report. They are fitted again on the
-//! rows of the chosen scenario that have the same metrics. Those rows then count as fitted, and the rows that the
-//! profile names as predicted.
+//! The constants are those that the profile marks as fitted on rows of the report. They are
+//! refitted on the chosen scenario's rows for the same metrics. Those rows then count as fitted,
+//! and the rows that the profile originally named count as predicted.
 //!
-//! The search is a coordinate descent from the profile's values with multiplicative steps, which shrink when none
-//! improves the fit. It runs scaled-down scenarios as they are.
+//! The search is a coordinate descent that starts from the profile's values. Its steps are
+//! multiplicative, and shrink when no step improves the fit. Scaled-down scenarios run at their
+//! reduced size.
 //!
-//! Not supported: constants that are so strongly coupled that no step along a single one helps.
+//! Not supported: constants that are so strongly coupled that changing one at a time cannot improve
+//! the fit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -27,13 +30,13 @@ use super::score::ScoredRow;
 use super::selection::Selection;
 use crate::batch::run_batch;
 
-/// Seeds of each trial.
+/// The number of seeds per trial.
 const SEEDS: u64 = 2;
-/// Each round runs two trials for every constant.
+/// The maximum number of rounds. Each round runs two trials per constant.
 const ROUNDS_MAX: usize = 10;
 /// The factor of the first step.
 const STEP_FIRST: f64 = 1.4;
-/// The search ends when the factor falls below this.
+/// The search ends when the step factor falls below this value.
 const STEP_LAST: f64 = 1.04;
 /// The bounds of a constant, in percent of the profile's value.
 const PERCENT: std::ops::RangeInclusive<u64> = 25..=400;
@@ -64,7 +67,7 @@ struct Problem {
     rows: BTreeSet<String>,
 }
 
-/// A row's metric, and the midpoint of the published interval.
+/// Returns a row's metric and the midpoint of its published interval.
 fn figure(row: &Row) -> Option<(&str, f64)> {
     let Simulated::Measure(name, printed) = &row.simulated else { return None };
     printed.interval().map(|(low, high)| (name.as_str(), (low + high) / 2.0))
@@ -73,15 +76,22 @@ fn figure(row: &Row) -> Option<(&str, f64)> {
 impl Problem {
     fn new(selection: &Selection<'_>, on: &str) -> Result<Problem, Error> {
         let names: BTreeSet<&str> = selection.rows.iter().map(|(s, _)| s.name.as_str()).collect();
-        known(on, names, "--fit-on: no scenario of this report")?;
-        let (first, _) = selection.rows.iter().find(|(s, _)| s.name == on).expect("it is known");
+        known(on, names, "--fit-on: this report has no scenario")?;
+        let (first, _) = selection
+            .rows
+            .iter()
+            .find(|(s, _)| s.name == on)
+            .expect("the name was validated above");
         let profile = &first.head.profile;
         let fitted = selection.rows.iter().filter(|(_, row)| row.role == Role::Fitted);
         let here = fitted.filter(|(s, _)| s.head.profile == *profile);
         let (named, measures): (BTreeSet<String>, BTreeSet<&str>) =
             here.filter_map(|(_, row)| Some((row.name(), figure(row)?.0))).unzip();
         if named.is_empty() {
-            let text = format!("--fit-on: no constant of {} was fitted on this report", profile.0);
+            let text = format!(
+                "--fit-on: profile {} has no constants that were fitted on this report",
+                profile.0
+            );
             return Err(Error::usage(text));
         }
         let names_one = |c: &&Constant| c.fitted_on.iter().any(|row| named.contains(row));
@@ -91,7 +101,7 @@ impl Problem {
         let rows: Vec<&(Arc<Scenario>, Row)> = rows.collect();
         let Some((scenario, _)) = rows.first() else {
             let measures: Vec<&str> = measures.into_iter().collect();
-            let text = format!("--fit-on: `{on}` claims nothing about {}", measures.join(" or "));
+            let text = format!("--fit-on: `{on}` has no claim about {}", measures.join(" or "));
             return Err(Error::usage(text));
         };
         // The published value, scaled down like the model.
@@ -108,7 +118,7 @@ impl Problem {
         })
     }
 
-    /// The value of each constant at the given percentage of the profile's value.
+    /// Returns the value of each constant at the given percentage of the profile's value.
     fn values(&self, percent: &[u64]) -> Vec<String> {
         let value = |(c, p): (&Constant, &u64)| {
             scaled(&c.value, *p).map_or_else(|| c.value.clone(), |(value, _)| value)
@@ -121,7 +131,7 @@ impl Problem {
         keys.zip(self.values(percent)).collect()
     }
 
-    /// The sum of squared logarithms of simulated over published values.
+    /// Returns the fit error: the sum of `ln(simulated / published)` squared over all targets.
     fn distance(&self, runs: &Runs) -> f64 {
         let one = |(name, wanted): &(String, f64)| match runs.measure(name, &(0..SEEDS)) {
             Measured::All(spread, _) if spread.p50 > 0.0 => (spread.p50 / wanted).ln().powi(2),
@@ -131,7 +141,7 @@ impl Problem {
     }
 }
 
-/// Fits the report's constants on the scenario `on`. Returns `None` if interrupted.
+/// Fits the report's constants on the named scenario. Returns `None` if interrupted.
 pub(super) fn fit(
     selection: &Selection<'_>,
     on: &str,
@@ -174,7 +184,7 @@ pub(super) fn fit(
     }
     if !best.is_finite() {
         let names: Vec<&str> = problem.targets.iter().map(|(name, _)| name.as_str()).collect();
-        let text = format!("--fit-on: runs of `{on}` do not all come to {}", names.join(" and "));
+        let text = format!("--fit-on: not every run of `{on}` produced {}", names.join(" and "));
         return Err(Error::data(text));
     }
     let sets = problem.sets(&at);
@@ -197,8 +207,8 @@ impl Fit {
         }
     }
 
-    /// Marks the rows of the fit as fitted. A row that was fitted before takes the former role of the row
-    /// that replaces it.
+    /// Marks the rows used for this fit as fitted. Each previously fitted row takes the old role of
+    /// the row that replaces it.
     pub fn reassign_roles(&self, rows: &mut [ScoredRow]) {
         let measure = |row: &Row| figure(row).map(|figure| figure.0.to_string());
         let fitted = rows.iter().filter(|scored| self.rows.contains(&scored.row.name()));
@@ -222,7 +232,7 @@ impl Fit {
         write_atomically(path, &self.rewritten(&text))
     }
 
-    /// A profile's text with `value` and `fitted_on` of the fitted constants replaced.
+    /// Returns a profile's text with `value` and `fitted_on` replaced for each fitted constant.
     fn rewritten(&self, text: &str) -> String {
         let mut out = String::new();
         let mut now = None;
@@ -253,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_profile_is_rewritten_where_it_was_fitted() {
+    fn rewrite_changes_only_the_fitted_constants() {
         let constants = vec![FittedConstant {
             name: "cost.row.per_mb".to_string(),
             before: "3ms".to_string(),

@@ -1,4 +1,4 @@
-//! A reproduction as one JSON object.
+//! The result of `reproduce` as one JSON object.
 
 use std::ops::Range;
 
@@ -22,7 +22,7 @@ struct Row<'a> {
     row: &'a str,
     claim: &'a str,
     document_value: &'a str,
-    /// Null if some seed lacks the metric.
+    /// Null if the metric is missing from any seed.
     simulated: Option<Simulated<'a>>,
     p5: Option<f64>,
     p95: Option<f64>,
@@ -60,7 +60,7 @@ struct Cell<'a> {
     elasticity: Option<f64>,
 }
 
-/// The output of `reproduce --format json`.
+/// Renders the output of `reproduce --format json`.
 pub fn json(result: &Reproduction<'_>) -> String {
     let rows = &result.scores.rows;
     kernel::json::line(&Object {

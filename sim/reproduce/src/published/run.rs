@@ -1,4 +1,5 @@
-//! A reproduction from start to end: select rows, fit constants, run the scenarios, measure sensitivities.
+//! The steps of `reproduce`: select rows, fit constants, run the scenarios, and measure
+//! sensitivities.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -14,16 +15,16 @@ use super::score::Scores;
 use super::selection::{Scale, Selection};
 use super::sensitivity::{Sensitivity, sensitivity};
 
-/// What to reproduce.
+/// The configuration of a reproduction.
 #[derive(Debug)]
 pub struct Config {
-    /// A report, or the name or path of a scenario. `None` selects all reports.
+    /// A report name, or the name or path of a scenario. `None` selects all reports.
     pub subject: Option<String>,
-    /// Also measure how each row depends on each fitted or charged constant.
+    /// Whether to also measure how each row depends on each fitted constant or CPU cost.
     pub sensitivity: bool,
-    /// Run scaled-down scenarios as they are, and not at full scale.
+    /// Whether to run scaled-down scenarios at their reduced size instead of at full scale.
     pub scaled: bool,
-    /// Fit the report's constants on this scenario first.
+    /// The scenario on which to refit the report's constants first.
     pub fit_on: Option<String>,
     /// Where to write the profile with the fitted constants.
     pub fitted_profile: Option<PathBuf>,
@@ -33,7 +34,7 @@ pub struct Config {
     pub jobs: usize,
 }
 
-/// The scored rows of a reproduction, and the runs behind them.
+/// The result of `reproduce`: the scored rows and the runs that they are based on.
 pub struct Reproduction<'a> {
     pub(super) selection: Selection<'a>,
     pub(super) scores: Scores,
@@ -43,7 +44,7 @@ pub struct Reproduction<'a> {
 }
 
 impl Reproduction<'_> {
-    /// The worst exit code of all runs.
+    /// Returns the worst exit code of all runs.
     pub fn exit_code(&self) -> i32 {
         self.scores.exit_code
     }
@@ -90,14 +91,16 @@ pub fn run<'a>(
     Ok(Some(Reproduction { selection, scores, fit: fitted, sensitivity: elasticities, elapsed }))
 }
 
-/// Rejects an output path up front, because a fit takes minutes.
+/// Validates the output path before fitting, which takes minutes.
 fn check_writable(path: &Path) -> Result<(), Error> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     match parent {
         Some(parent) if !parent.is_dir() => {
-            Err(Error::usage(format!("--out: there is no folder {}", parent.display())))
+            Err(Error::usage(format!("--out: directory {} does not exist", parent.display())))
         }
-        _ if path.is_dir() => Err(Error::usage(format!("--out: {} is a folder", path.display()))),
+        _ if path.is_dir() => {
+            Err(Error::usage(format!("--out: {} is a directory", path.display())))
+        }
         _ => Ok(()),
     }
 }

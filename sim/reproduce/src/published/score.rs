@@ -15,10 +15,10 @@ use kernel::sweep::batch::{Measured, Runs};
 
 pub(crate) type RunsByScenario = BTreeMap<String, Arc<Runs>>;
 
-/// Scored rows and the runs behind them.
+/// Scored rows and the runs that they are based on.
 pub(crate) struct Scores {
     pub batch: RunsByScenario,
-    /// In the order of their reports.
+    /// The rows, in the order in which they appear in their reports.
     pub rows: Vec<ScoredRow>,
     /// The worst exit code of all runs.
     pub exit_code: i32,
@@ -27,13 +27,14 @@ pub(crate) struct Scores {
 /// The simulated counterpart of a published figure.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum SimulatedValue {
-    /// A metric over all seeds, and its unit.
+    /// The distribution of a metric over all seeds, and its unit.
     Spread(Spread, String),
-    /// The medians of the metrics in an order, and their unit.
+    /// The medians of the metrics whose order is claimed, and their unit.
     Medians(Vec<f64>, String),
     /// The effective value of a setting.
     Setting(String),
-    /// Some seeds lack the metric: how many have it, and how many ran.
+    /// The metric is missing from some seeds. Holds the number of seeds that have it, and the
+    /// number that ran.
     Missing(usize, usize),
 }
 
@@ -49,7 +50,7 @@ pub(crate) struct ScoredRow {
 }
 
 impl ScoredRow {
-    /// Scores a row by the runs of its scenario and of the scenarios that it names.
+    /// Scores a row using the runs of its scenario and of any other scenarios that it refers to.
     pub fn new(
         scenario: &Arc<Scenario>,
         row: &Row,
@@ -68,7 +69,7 @@ impl ScoredRow {
         Ok(ScoredRow { scenario, row, simulated, verdict, constants })
     }
 
-    /// The simulated value and its p5..p95 interval, in the format of the published figure.
+    /// Formats the simulated value and its p5..p95 interval like the published figure.
     pub fn formatted(&self) -> (String, String) {
         match (&self.simulated, &self.row.simulated) {
             (SimulatedValue::Spread(spread, _), Simulated::Measure(_, printed)) => {
@@ -88,7 +89,8 @@ impl ScoredRow {
         }
     }
 
-    /// The row as one number: its median or, for an order, the last median divided by the first.
+    /// Returns the row as one number: its median or, for an order, the last median divided by the
+    /// first.
     pub fn number(&self) -> Option<f64> {
         match &self.simulated {
             SimulatedValue::Spread(spread, _) => Some(spread.p50),
@@ -98,7 +100,8 @@ impl ScoredRow {
     }
 }
 
-/// The largest share of virtual time that polls took in a run, in parts per million.
+/// Returns the largest fraction of virtual time that any run spent on task polls, in parts per
+/// million.
 pub(super) fn tax_ppm(runs: &Runs) -> u64 {
     runs.lines.values().map(|run| tax(run.polls, run.virtual_ns)).max().unwrap_or_default()
 }
@@ -117,8 +120,10 @@ fn score(
         {
             let place = &row.place;
             let value = &row.value;
-            let text =
-                format!("{place}: claim.value: `{value}` is not in the unit of `{name}`: {unit}");
+            let text = format!(
+                "{place}: claim.value: `{value}` does not match the unit of `{name}`, which \
+                     is {unit}"
+            );
             return Err(Error::data(text));
         }
         Ok(measured)
@@ -155,7 +160,9 @@ fn score(
                     }
                 }
             }
-            let Printed::Order(figures) = printed else { unreachable!("read as an order") };
+            let Printed::Order(figures) = printed else {
+                unreachable!("the value of an order is parsed as an order")
+            };
             let printed: Vec<f64> = figures.iter().map(Figure::value).collect();
             let verdict = in_order(&printed, &spreads);
             let medians = spreads.iter().map(|spread| spread.p50).collect();

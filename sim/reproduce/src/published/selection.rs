@@ -1,4 +1,4 @@
-//! Selects the rows that scenarios claim of a report, and runs the scenarios that those rows need.
+//! Selects the report rows that scenarios claim, and runs the scenarios that those rows need.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,29 +19,30 @@ use crate::batch::run_batch;
 /// The size at which a scaled-down scenario runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scale {
-    /// The size of the system that it models.
+    /// The size of the real system.
     Full,
-    /// The size that its file states.
+    /// The reduced size given in the scenario file.
     Model,
 }
 
-/// All audited scenarios, and the selected rows.
+/// All scenarios, with their claims validated, and the selected rows.
 pub(crate) struct Selection<'a> {
     pub session: &'a Session,
-    /// Every scenario of the library, and the one that was given by path.
+    /// Every scenario in the library, plus any that was given by path.
     pub all: Vec<Arc<Scenario>>,
-    /// The path of a scenario that was given by path, by the scenario's name.
+    /// Maps the name of a scenario that was given by path to that path.
     paths: BTreeMap<String, String>,
     /// Overridden settings, by scenario.
     pub sets: BTreeMap<String, Vec<(String, String)>>,
     /// The selected rows, in the order of their reports.
     pub rows: Vec<(Arc<Scenario>, Row)>,
-    /// Runs without overridden settings that the caller already has. They are not repeated.
+    /// Existing runs (without overridden settings) that the caller supplies for reuse.
     pub finished: RunsByScenario,
 }
 
 impl Selection<'_> {
-    /// Loads every scenario, audits all claims, and selects the rows of a report or of a scenario.
+    /// Loads every scenario, validates all claims, and selects the rows of a report or of a
+    /// scenario.
     pub fn new<'a>(
         session: &'a Session,
         subject: Option<&str>,
@@ -80,7 +81,7 @@ impl Selection<'_> {
             subject.map(|subject| paths.iter().find(|p| p.1 == subject).map_or(subject, |p| p.0));
         if let Some(word) = wanted.filter(|_| paths.is_empty()) {
             let words = reports.iter().chain(&names).map(String::as_str);
-            known(word, words, "there is no report or scenario")?;
+            known(word, words, "unknown report or scenario")?;
         }
         let is_wanted = |s: &Scenario, row: &Row| {
             wanted.is_none_or(|word| row.report == word || s.name == word)
@@ -121,19 +122,23 @@ impl Selection<'_> {
             }
         }
         let find = |name: String| {
-            let scenario = self.all.iter().find(|s| s.name == name).expect("audited");
+            let scenario = self
+                .all
+                .iter()
+                .find(|s| s.name == name)
+                .expect("the audit checked that the scenario exists");
             (name, scenario)
         };
         names.into_iter().map(find).collect()
     }
 
-    /// The name or path by which a scenario is loaded.
+    /// Returns the name or path to load a scenario with.
     pub fn locator<'a>(&'a self, name: &'a str) -> &'a str {
         self.paths.get(name).map_or(name, String::as_str)
     }
 
-    /// Runs the scenarios and scores the rows. A scenario that rows of other scenarios name runs as many seeds
-    /// as the longest of them. Returns `None` if interrupted.
+    /// Runs the scenarios and scores the rows. A scenario that is referred to by rows of other
+    /// scenarios runs as many seeds as any of them needs. Returns `None` if interrupted.
     pub fn run(
         &self,
         seeds: &dyn Fn(&Scenario) -> Range<u64>,
@@ -172,12 +177,13 @@ impl Selection<'_> {
         Ok(Some(Scores { batch, rows, exit_code }))
     }
 
-    /// The runs of `order`, if all of them are among the finished runs of the scenario `name`.
+    /// Returns the runs for `order` if `finished` already has all of them for the scenario `name`.
     fn reuse(&self, name: &str, order: &Order) -> Option<Runs> {
         self.finished.get(name).filter(|_| order.sets.is_empty())?.subset(order.seeds.clone())
     }
 
-    /// The pairs of siblings that include a scenario of the selected rows.
+    /// Returns the pairs of sibling scenarios (such as a failure and its fix) that include a
+    /// scenario of the selected rows.
     pub fn siblings(&self) -> Vec<Siblings<'_>> {
         let names: BTreeSet<&str> = self.rows.iter().map(|(s, _)| s.name.as_str()).collect();
         let mut pairs = siblings(&self.all);

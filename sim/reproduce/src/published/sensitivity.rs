@@ -1,8 +1,9 @@
-//! How each row of a report depends on each fitted or charged constant.
+//! Measures how each row of a report depends on each fitted constant or CPU cost.
 //!
-//! The constant is set to 80% and to 120% of its value, with everything else unchanged. A row's elasticity is the
-//! relative change of its median divided by that of the constant; for an order, the ratio of its last median to
-//! its first is used. Random draws are keyed, so both runs see the same jitter and load, and four seeds suffice.
+//! The constant is set to 80% and to 120% of its value, with everything else unchanged. A row's
+//! elasticity is the relative change of its median divided by that of the constant. For an order,
+//! the ratio of its last median to its first is used. Random streams are keyed, so both runs see
+//! the same jitter and workload, and four seeds suffice.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,7 +24,7 @@ const SEEDS: u64 = 4;
 /// The two perturbed values of a constant, in percent.
 const STEPS: [u64; 2] = [80, 120];
 
-/// A constant of a profile.
+/// Identifies a constant by its profile and name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ConstantId {
     pub profile: String,
@@ -33,13 +34,14 @@ pub(super) struct ConstantId {
 /// The elasticity of each row with respect to each constant.
 pub(super) struct Sensitivity {
     pub seeds: Range<u64>,
-    /// Sorted.
+    /// The perturbed constants, sorted.
     pub constants: Vec<ConstantId>,
     cells: BTreeMap<(ConstantId, String), f64>,
 }
 
 impl Sensitivity {
-    /// `None` if the row has no number.
+    /// Returns the row's elasticity with respect to `constant`, or `None` if the row has no numeric
+    /// value.
     pub fn elasticity(&self, constant: &ConstantId, scored: &ScoredRow) -> Option<f64> {
         self.cells.get(&(constant.clone(), scored.row.name())).copied()
     }
@@ -88,7 +90,7 @@ pub(super) fn sensitivity(
                             factor,
                         });
                     }
-                    Err(error) => session.note(&format!("not perturbed: {error}\n")),
+                    Err(error) => session.note(&format!("skipped a perturbation: {error}\n")),
                 }
             }
             if !constants.contains(&id) {

@@ -1,4 +1,4 @@
-//! The text and table rows that the terminal output and the Markdown page of a report share.
+//! Text and table rows that are shared by the terminal output and the Markdown page of a report.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use report::text::grouped;
 
 use super::score::{RunsByScenario, ScoredRow, tax_ppm};
 
-/// Counts the predictions and how many of them are inside; a second line counts the other rows.
+/// Summarises how many predicted rows have the verdict `inside`. A second line counts the rows with
+/// other roles.
 pub(crate) fn totals(rows: &[&ScoredRow]) -> String {
     let of = |role: Role| rows.iter().filter(move |r| r.row.role == role);
     let good = |role: Role| of(role).filter(|r| r.verdict.is_good()).count();
@@ -30,11 +31,11 @@ pub(crate) fn totals(rows: &[&ScoredRow]) -> String {
     }
     let orders = of(Role::Predicted).filter(|r| r.verdict == Verdict::OrderHolds).count();
     let mut text = format!(
-        "{} rows, {} constants fitted on {} rows, {} predicted, {} inside ({orders} of them orders that \
-         hold){}\n",
-        rows.len(),
-        fitted.len(),
-        of(Role::Fitted).count(),
+        "{}, {} fitted on {}, {} predicted, {} inside ({orders} of them orderings){}\n",
+        host::human::counted(rows.len(), "rows"),
+        host::human::counted(fitted.len(), "constants"),
+        host::human::counted(of(Role::Fitted).count(), "rows"),
+        of(Role::Predicted).count(),
         of(Role::Predicted).count(),
         good(Role::Predicted),
         close(Role::Predicted)
@@ -60,7 +61,8 @@ pub(crate) fn totals(rows: &[&ScoredRow]) -> String {
     text
 }
 
-/// One table row for each key in which two siblings differ: both names, the key and the change.
+/// Returns one table row for each setting in which two sibling scenarios differ: both names, the
+/// key and the two values.
 pub(crate) fn sibling_rows(pairs: &[Siblings<'_>]) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for pair in pairs {
@@ -70,18 +72,19 @@ pub(crate) fn sibling_rows(pairs: &[Siblings<'_>]) -> Vec<Vec<String>> {
             rows.push(row([&pair.ill.name, &pair.other.name, &difference.key, &change]));
         }
         if pair.differences.is_empty() {
-            rows.push(row([&pair.ill.name, &pair.other.name, "-", "nothing differs"]));
+            rows.push(row([&pair.ill.name, &pair.other.name, "-", "no differences"]));
         }
     }
     rows
 }
 
-/// One table row for each scenario: its seeds, its failures and the share of virtual time spent in polls.
+/// Returns one table row per scenario: its seeds, its failures and the fraction of virtual time
+/// spent on task polls.
 pub(crate) fn run_rows(batch: &RunsByScenario) -> Vec<Vec<String>> {
     let line = |(name, runs): (&String, &Arc<Runs>)| {
         let seeds = match (runs.lines.keys().next(), runs.lines.keys().last()) {
             (Some(first), Some(last)) => format!("seeds {first}..{}", last + 1),
-            _ => "no seed".to_string(),
+            _ => "no seeds".to_string(),
         };
         let failed = match runs.tally.failed {
             0 => "no check failed".to_string(),
@@ -92,31 +95,34 @@ pub(crate) fn run_rows(batch: &RunsByScenario) -> Vec<Vec<String>> {
         let failed = match shown {
             0 => failed,
             shown if shown == seeds_run => failed,
-            shown => format!("{failed}; shown by {shown} of {seeds_run} seeds"),
+            shown => format!("{failed}; symptoms shown in {shown} of {seeds_run} seeds"),
         };
         let taxed = match tax_ppm(runs) {
-            ppm if ppm > TAX_MAX_PPM => format!("polls took {}: no claim", percent(ppm)),
-            ppm => format!("polls took {}", percent(ppm)),
+            ppm if ppm > TAX_MAX_PPM => {
+                format!("poll overhead {}: too high for a verdict", percent(ppm))
+            }
+            ppm => format!("poll overhead {}", percent(ppm)),
         };
         row([name, &seeds, &failed, &taxed])
     };
     batch.iter().map(line).collect()
 }
 
-/// The report's explanations, each as its subject, the report's reason and what holds in simulation.
+/// Returns each explanation in the layout as its subject, the report's reason, and the mechanism
+/// seen in simulation.
 pub(crate) fn explanations(layout: &Layout, rows: &[ScoredRow]) -> Vec<[String; 3]> {
     let all = layout.explanations.iter();
     all.map(|e| [&e.of, &e.document, &e.holds].map(|text| fill(text, rows))).collect()
 }
 
-/// Replaces each `{ROW}` in a text of a layout with that row's [`comparison`].
+/// Replaces each `{ROW}` placeholder in layout text with that row's [`comparison`].
 pub(crate) fn fill(text: &str, rows: &[ScoredRow]) -> String {
     filled(text, |name: &str| {
         rows.iter().find(|scored| scored.row.row == name).map(comparison).unwrap_or_default()
     })
 }
 
-/// The published and the simulated value, for example `353 -> 361.2 (inside)`.
+/// Formats the published and the simulated value, for example `353 -> 361.2 (inside)`.
 fn comparison(scored: &ScoredRow) -> String {
     let (simulated, _) = scored.formatted();
     let word = match (scored.row.role, scored.verdict) {

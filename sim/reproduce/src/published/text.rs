@@ -1,4 +1,4 @@
-//! A reproduction as terminal text.
+//! The result of `reproduce` as terminal text.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -26,7 +26,7 @@ const SLOW_RUN: Duration = Duration::from_secs(1);
 /// A smaller elasticity would be printed as 0.00.
 const ELASTICITY_MIN: f64 = 0.005;
 
-/// The tables for stdout. They depend only on the build and the seeds.
+/// Renders the tables for stdout. They depend only on the build and the seeds.
 pub fn text(result: &Reproduction<'_>, paint: Paint) -> String {
     let Reproduction { selection, scores, .. } = result;
     let mut text = String::new();
@@ -47,7 +47,7 @@ pub fn text(result: &Reproduction<'_>, paint: Paint) -> String {
     let siblings = sibling_rows(&selection.siblings());
     if !siblings.is_empty() {
         text.push_str(&format!(
-            "Siblings, and every key in which they differ\n{}\n",
+            "Differences between sibling scenarios\n{}\n",
             table(siblings, 2, None)
         ));
     }
@@ -58,7 +58,8 @@ pub fn text(result: &Reproduction<'_>, paint: Paint) -> String {
     text
 }
 
-/// The text for stderr: fitted constants, commands that rerun failed seeds, and what the runs cost.
+/// Renders the text for stderr: fitted constants, commands that rerun failed seeds, and the time
+/// and memory used.
 pub fn diagnostics(result: &Reproduction<'_>) -> String {
     let batch = &result.scores.batch;
     let program = result.selection.session.registry.program();
@@ -74,24 +75,28 @@ pub fn diagnostics(result: &Reproduction<'_>) -> String {
     }
     for (name, runs) in batch.iter().filter(|(_, runs)| runs.spent.wall >= SLOW_RUN) {
         let seconds = runs.spent.wall.as_secs_f64();
-        let mb = runs.spent.memory / 1_000_000;
-        text.push_str(&format!("{name}: a run takes up to {seconds:.1} s and {mb} MB\n"));
+        let memory = host::human::bytes(runs.spent.memory);
+        text.push_str(&format!("{name}: a run takes up to {seconds:.1} s and {memory}\n"));
     }
     let runs: usize = batch.values().map(|runs| runs.lines.len()).sum();
     let seconds = result.elapsed.as_secs_f64();
-    text + &format!("{} scenarios, {runs} runs, {seconds:.1} s\n", batch.len())
+    let scenarios = host::human::counted(batch.len(), "scenarios");
+    text + &format!("{scenarios}, {}, {seconds:.1} s\n", host::human::counted(runs, "runs"))
 }
 
 fn fitted_constants(fit: &Fit) -> String {
     let Fit { profile, scenario, trials, .. } = fit;
-    let mut text = format!("fitted on {} rows of {scenario} by {trials} trials:\n", fit.rows.len());
+    let rows = host::human::counted(fit.rows.len(), "rows");
+    let trials = host::human::counted(trials, "trials");
+    let mut text = format!("fitted on {rows} of {scenario} in {trials}:\n");
     for FittedConstant { name, before, after } in &fit.constants {
-        text.push_str(&format!("  {name} = {after}   # {before} in {profile}\n"));
+        text.push_str(&format!("  {name} = {after}   # was {before} in {profile}\n"));
     }
     text
 }
 
-/// The table of a report's rows. Each is followed by its claim, because its name alone says little.
+/// Renders the table of a report's rows. Each row is followed by its claim, because the name alone
+/// is not descriptive.
 fn row_table(rows: &[&ScoredRow], paint: Paint) -> String {
     let mut cells =
         vec![row(const { heads(["row", "report", "simulated", "p5..p95", "role", "verdict"]) })];
@@ -119,7 +124,7 @@ fn notes(rows: &[&ScoredRow]) -> String {
     text
 }
 
-/// The report's explanations, if all of its rows were selected.
+/// Renders the report's explanations, or nothing unless all of its rows were selected.
 fn explanation_list(selection: &Selection<'_>, report: &str, rows: &[ScoredRow]) -> String {
     let claimed: Vec<&Row> = selection.all.iter().flat_map(|s| &s.claims.rows).collect();
     let claimed: Vec<&Row> = claimed.into_iter().filter(|r| r.report == report).collect();
@@ -132,22 +137,22 @@ fn explanation_list(selection: &Selection<'_>, report: &str, rows: &[ScoredRow])
     let mut text = "\nExplanations\n".to_string();
     for [of, says, holds] in explanations(&layout, rows) {
         text.push_str(&format!("  {of}\n"));
-        text.push_str(&wrapped(&format!("the report: {says}"), 4, 108));
-        text.push_str(&wrapped(&format!("what holds: {holds}"), 4, 108));
+        text.push_str(&wrapped(&format!("the report's reason: {says}"), 4, 108));
+        text.push_str(&wrapped(&format!("cause in simulation: {holds}"), 4, 108));
     }
     text
 }
 
-/// A legend of constants, and a table of rows by constants. A dot marks a row that did not move, and a dash one
-/// without a number: an input, or a metric that is 0 or missing.
+/// Renders a legend of constants, and a table of rows by constants. A dot marks a row that did not
+/// change. A dash marks a row without a numeric value: an input, or a metric that is 0 or missing.
 fn elasticity_table(sensitivity: &Sensitivity, rows: &[ScoredRow]) -> String {
     let Range { start, end } = sensitivity.seeds;
     let mut text = format!(
-        "\nElasticity: percent of the median for one percent of the constant (from -20 % to +20 %, seeds \
-             {start}..{end})\n"
+        "\nElasticity: % change of the median per 1% change of the constant (measured at -20% \
+         and +20%, seeds {start}..{end})\n"
     );
     let legend = |(i, ConstantId { profile, name }): (usize, &ConstantId)| {
-        row([&format!("c{}", i + 1), name, &format!("of {profile}")])
+        row([&format!("c{}", i + 1), name, &format!("in {profile}")])
     };
     text.push_str(&table(sensitivity.constants.iter().enumerate().map(legend).collect(), 2, None));
     let heads = (1..=sensitivity.constants.len()).map(|i| format!("c{i}"));

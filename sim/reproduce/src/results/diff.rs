@@ -1,9 +1,9 @@
-//! A line diff for people to read. It has no line numbers and is not a patch.
+//! A human-readable line diff. It has no line numbers and cannot be applied as a patch.
 
 use similar::ChangeTag;
 use similar::algorithms::{Capture, Replace, myers};
 
-/// Unchanged lines that are shown on each side of a change.
+/// The number of unchanged lines to show on each side of a change.
 const CONTEXT: usize = 2;
 
 /// Marks the lines only in `before` with `-`, and those only in `after` with `+`. Returns `None` if the texts are
@@ -47,9 +47,9 @@ fn with_context(marked: &[(char, &str)]) -> String {
             skipped = true;
         }
     }
-    // Line endings differ, and nothing else.
+    // The texts differ, but no line does, so only the line endings differ.
     if marked.iter().all(|(mark, _)| *mark == ' ') {
-        out.push_str("  (the last line's end differs)\n");
+        out.push_str("  (only the line endings differ)\n");
     }
     out
 }
@@ -59,12 +59,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_differs_and_its_neighbours_are_shown() {
+    fn diff_shows_only_changes_and_their_context() {
         assert_eq!(diff("a\nb\n", "a\nb\n"), None);
         let text = diff("1\n2\n3\n4\n5\n6\n", "1\n2\n3\n4\nfive\n6\n").unwrap();
         assert_eq!(text, "  ..\n  3\n  4\n- 5\n+ five\n  6\n");
         assert_eq!(diff("a\nb\n", "c\nd\n").unwrap(), "- a\n- b\n+ c\n+ d\n");
         assert_eq!(diff("", "a\n").unwrap(), "+ a\n");
-        assert!(diff("a\n", "a").unwrap().contains("end differs"));
+        assert!(diff("a\n", "a").unwrap().contains("line endings differ"));
     }
 }

@@ -1,4 +1,4 @@
-//! Writes generated files to `results/`, or compares them with the files that are there.
+//! Writes generated files to `results/`, or compares them with the existing files.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,14 +18,14 @@ pub enum Change<'a> {
         /// The file's name.
         file: &'a str,
     },
-    /// A check found other contents than it generated.
+    /// `--check` found that the file differs from the generated text.
     Differs {
         /// The file's name.
         file: &'a str,
         /// The diff from the stored to the generated text.
         diff: &'a str,
     },
-    /// The page of a long study was generated from other inputs.
+    /// The page of a long-running study was generated from different inputs.
     Stale {
         /// The file's name.
         file: &'a str,
@@ -44,7 +44,7 @@ impl fmt::Display for Change<'_> {
                 write!(f, "results/{file} differs (- committed, + generated)\n{diff}")
             }
             Change::Stale { file, inputs, hint } => {
-                write!(f, "results/{file} is of other inputs than {inputs}; {hint}")
+                write!(f, "results/{file} is out of date (its inputs now hash to {inputs}); {hint}")
             }
         }
     }
@@ -53,7 +53,7 @@ impl fmt::Display for Change<'_> {
 /// The `results/` directory during an update or a check.
 pub(super) struct ResultsDir<'a> {
     pub path: PathBuf,
-    /// Compare only, and write nothing.
+    /// Whether to only compare files instead of writing them.
     pub check: bool,
     /// How many files were not up to date.
     pub differing: usize,
@@ -71,7 +71,7 @@ impl<'a> ResultsDir<'a> {
         Ok(ResultsDir { path, check, differing: 0, observer })
     }
 
-    /// Writes or compares a generated file.
+    /// Writes a generated file or, with `check`, compares it with the existing one.
     pub fn put(&mut self, file: &str, text: &str) -> Result<(), Error> {
         let path = self.path.join(file);
         let before = match fs::read_to_string(&path) {
@@ -96,19 +96,19 @@ impl<'a> ResultsDir<'a> {
     }
 }
 
-/// The path of the project's `results/`.
+/// Returns the path of the project's `results/` directory.
 pub(super) fn locate(session: &Session) -> Result<PathBuf, Error> {
     session
         .library
         .results()
-        .ok_or_else(|| Error::usage("update-results works in the project's folder"))
+        .ok_or_else(|| Error::usage("update-results must be run inside the project directory"))
 }
 
 pub(super) fn create(dir: &Path) -> Result<(), Error> {
     fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))
 }
 
-/// The entries of `dir` that are not in `generated`.
+/// Returns the entries of `dir` that are not in `generated`.
 pub(super) fn orphans(dir: &Path, generated: &BTreeSet<String>) -> Result<BTreeSet<String>, Error> {
     let entries = fs::read_dir(dir).map_err(|e| Error::io(dir, &e))?;
     let files = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());

@@ -1,5 +1,5 @@
-//! `results/README.md`: one line for each page, with its question and its result. Results are read from the
-//! pages, so the index is complete even if only some of them were generated again.
+//! Generates `results/README.md`, which has one line per page with its title and result. Results
+//! are parsed from the pages, so the index is complete even if only some pages were regenerated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,18 +13,19 @@ use report::table::short;
 
 use super::markdown::markdown_table;
 
-/// How many metrics are listed for a scenario without symptoms.
+/// The number of metrics to list for a scenario without symptoms.
 const FIGURES_MAX: usize = 3;
-/// The maximum length of a study's answer, in characters.
+/// The maximum length of a study's result in the index, in characters.
 const WIDTH: usize = 200;
 
 /// Generates the index from the pages in `dir`.
 pub(super) fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> String {
     let read = |file: &str| fs::read_to_string(dir.join(file)).unwrap_or_default();
     let mut text = format!(
-        "# Results\n\nWhat reports, studies and scenarios come to. `{} update-results` writes these files, \
-         this one too; nobody edits them. `run NAME` tells a scenario again, with every figure, and `explain \
-         WORD` says what a word or a measure means.\n",
+        "# Results\n\nThe simulation results for published reports, studies and scenarios. `{} \
+         update-results` generates these files, including this one; do not edit them. Use `run \
+         NAME` to rerun a scenario and see all of its metrics, and `explain NAME` to look up a \
+         term or metric.\n",
         session.registry.program()
     );
     let mut part = |title: &str, heads: [&str; 3], rows: Vec<[String; 3]>| {
@@ -40,13 +41,13 @@ pub(super) fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Str
         [link(&name, &file), title.unwrap_or_default(), closing(&read(&file))]
     };
     let reports = library.document_names().into_iter().map(report).collect();
-    part("Reports, and what is simulated of them", ["file", "report", "comes to"], reports);
+    part("Published reports compared with simulation", ["file", "report", "result"], reports);
     let study = |name: String| {
         let file = format!("studies/{name}.txt");
         [link(&name, &file), library.study_title(&name).unwrap_or_default(), answer(&read(&file))]
     };
     let studies = library.study_names().into_iter().map(study).collect();
-    part("Studies: one question under many settings", ["file", "question", "answer"], studies);
+    part("Studies: one question across many settings", ["file", "question", "result"], studies);
     let cure = |s: &Scenario| s.shows.as_ref().and_then(|shows| shows.cure.clone());
     let cures: BTreeSet<String> = all.iter().filter_map(|s| cure(s)).collect();
     for node in &session.registry.nodes {
@@ -59,8 +60,8 @@ pub(super) fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Str
             let file = format!("{}.txt", s.name);
             [link(&s.name, &file), s.head.title.0.clone(), figures(s, cure(s), &read(&file))]
         };
-        let title = format!("Scenarios of `{}`", node.word);
-        part(&title, ["file", "what happens", "comes to"], shown.map(row).collect());
+        let title = format!("Scenarios for the `{}` node", node.word);
+        part(&title, ["file", "description", "result"], shown.map(row).collect());
     }
     text
 }
@@ -69,15 +70,16 @@ fn link(name: &str, file: &str) -> String {
     format!("[{name}]({file})")
 }
 
-/// The line of totals on a report's page.
+/// Returns the totals line of a report's page.
 fn closing(page: &str) -> String {
-    let line = page.lines().find(|line| line.contains(" rows, ") && line.contains(" predicted"));
+    let has_rows = |line: &str| line.contains(" rows, ") || line.contains(" row, ");
+    let line = page.lines().find(|line| has_rows(line) && line.contains(" predicted"));
     line.unwrap_or("-").trim().to_string()
 }
 
-/// The first sentence of a study's conclusions or, if it has none, its number of cells.
+/// Returns the first sentence of a study's conclusions or, if it has none, its number of cells.
 fn answer(page: &str) -> String {
-    let heads = ["\n  recommended\n", "\n  on what it turns\n"];
+    let heads = ["\n  recommended\n", "\n  deciding parameters\n"];
     let told: Vec<&str> = heads.iter().flat_map(|head| page.split(head).skip(1)).collect();
     let Some(first) = told.first() else {
         let cells = page.lines().find(|line| line.contains(" cells, seeds "));
@@ -91,14 +93,15 @@ fn answer(page: &str) -> String {
     format!("{}{more}", short(sentence, WIDTH))
 }
 
-/// The metrics of a scenario's symptoms, with and without its cure; its first metrics if it has no symptoms.
+/// Formats the metrics of a scenario's symptoms, with and without its fix. A scenario without
+/// symptoms gets its first few metrics.
 fn figures(scenario: &Scenario, cure: Option<String>, page: &str) -> String {
     let measures = measures(page);
     let symptoms = scenario.shows.iter().flat_map(|shows| &shows.symptoms);
     let told = symptoms.map(|(_, symptom)| match symptom {
         Symptom::Violates(check) => format!("`{check}` fails"),
         Symptom::Measured { name, .. } => match measures.get(name.as_str()).map(Vec::as_slice) {
-            Some([here, there]) if cure.is_some() => format!("{name} {here}, cured {there}"),
+            Some([here, there]) if cure.is_some() => format!("{name} {here} (with fix: {there})"),
             Some([here, ..]) => format!("{name} {here}"),
             _ => name.clone(),
         },
@@ -109,13 +112,14 @@ fn figures(scenario: &Scenario, cure: Option<String>, page: &str) -> String {
         told = asked_for(scenario).into_iter().filter_map(figure).take(FIGURES_MAX).collect();
     }
     let cure = cure
-        .map_or(String::new(), |cure| format!("; cure: {}", link(&cure, &format!("{cure}.txt"))));
+        .map_or(String::new(), |cure| format!("; fix: {}", link(&cure, &format!("{cure}.txt"))));
     format!("{}{cure}", told.join("; "))
 }
 
-/// The metrics on a scenario's page by name: its own value, then its cure's if it has one.
+/// Parses the metrics table of a scenario's page. Maps each name to its value, followed by its
+/// value with the fix, if any.
 fn measures(page: &str) -> BTreeMap<&str, Vec<&str>> {
-    let lines = page.lines().skip_while(|line| !line.starts_with("  measures ")).skip(1);
+    let lines = page.lines().skip_while(|line| !line.starts_with("  metrics ")).skip(1);
     let rows = lines.take_while(|line| !line.is_empty()).filter_map(|line| {
         let mut cells = line.split("  ").map(str::trim).filter(|cell| !cell.is_empty());
         Some((cells.next()?, cells.collect()))
@@ -128,8 +132,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_are_read_off_their_pages() {
-        let page = "x\n\n  measures   here   cured\n  acks        500     510\n\
+    fn results_are_parsed_from_pages() {
+        let page = "x\n\n  metrics   this run   fix\n  acks        500     510\n\
                     \x20 late   1.5 ms  0.1 ms\n\n  cost\n";
         let found = measures(page);
         assert_eq!(

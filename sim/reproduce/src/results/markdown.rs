@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tables_are_markdown() {
+    fn table_escapes_pipes_and_newlines() {
         let text = markdown_table(&["a", "b"], &[vec!["x|y".to_string(), "1\n2".to_string()]]);
         assert_eq!(text, "| a | b |\n| --- | --- |\n| x\\|y | 1 2 |\n");
     }

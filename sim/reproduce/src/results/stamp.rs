@@ -1,10 +1,11 @@
-//! The line with which a long result records the commit that produced it.
+//! Records which commit produced a result that is too slow to regenerate routinely.
 
 use std::process::Command;
 
 use kernel::session::Session;
 
-/// The line for a result that the program renews with `arguments`. It is empty outside a git repository.
+/// Returns a line with the current commit and the command (`arguments`) that regenerates the
+/// result. Returns an empty string outside a git repository.
 pub(super) fn stamp(session: &Session, arguments: &str) -> String {
     let git =
         |args: &[&str]| Command::new("git").args(args).current_dir(session.root()).output().ok();
