@@ -1,8 +1,9 @@
-//! A run seen from outside while it goes: every event, every frame and what became of it, and what threads
-//! were busy with. Pictures and progress are made of this; checks see none of it.
+//! Live observation of a run: every event, every message and its delivery, and the work on each
+//! thread. Visualisations and progress reports use this. Checks do not.
 //!
-//! Observing changes nothing: it draws nothing, schedules nothing, enters no digest, and does not count
-//! towards `limits.memory`. A run that nobody observes pays one branch where something could be told.
+//! Observation does not affect the run. It uses no randomness, schedules nothing, is not part of
+//! the digest, and does not count towards `limits.memory`. Without an observer, each hook costs one
+//! branch.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
@@ -11,86 +12,92 @@ use host::Event;
 
 use crate::Time;
 
-/// Who looks on while a seed runs.
+/// Optional hooks that monitor a run while it executes.
 #[derive(Clone, Default)]
 pub struct Audience {
-    /// Is kept at the run's virtual time, for another thread to read.
+    /// Updated with the run's current virtual time, for another thread to read.
     pub reached_ns: Option<Arc<AtomicU64>>,
-    /// Is told all that happens. The outcome then has a short trace even if none was asked for.
+    /// Receives all activity of the run. With an observer, the outcome has a short trace even if
+    /// none was requested.
     pub observer: Option<Arc<Mutex<dyn Observer>>>,
 }
 
-/// Is called on the run's own thread, so the rules of node code hold: no `HashMap`, no clock, no chance.
+/// Receives the activity of a run. It is called on the run's thread, so the determinism rules for
+/// node code apply: no `HashMap`, no real clock and no randomness.
 pub trait Observer: Send {
-    /// The names of all hosts, of which the first so many are nodes and the others clients.
+    /// Called at the start with the names of all hosts. The first `nodes` are nodes, and the rest
+    /// are clients.
     fn begin(&mut self, hosts: &[&str], nodes: usize);
-    /// Something has happened; time never goes back.
+    /// Called for each activity. `at_ns` never decreases.
     fn see(&mut self, at_ns: Time, seen: &Seen<'_>);
 }
 
-/// What set a task going. It is handed on from a task to those of its host that it wakes or spawns, and lasts
-/// while a task waits for its disk, its core or a connection. A batch has the cause that woke its task.
+/// The reason why a task is running. A task passes its cause to the tasks that it wakes or spawns
+/// on the same host, and keeps it while it waits for the disk, a core or a connection. A batch of
+/// work has the cause that woke its task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Cause {
-    /// A boot, the end of a connection, the simulator itself.
+    /// A boot, a closed connection, or the simulator itself.
     #[default]
     Other,
-    /// A timer ran out.
+    /// A timer expired.
     Timer,
-    /// The frame of this number was read.
+    /// The message with this id was read.
     Frame(u64),
 }
 
-/// Who does something, and why.
+/// The host and thread that perform an activity, and its cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Actor {
-    /// The host's number.
+    /// The index of the host.
     pub host: usize,
-    /// Its thread; `None` where the simulator acts.
+    /// The name of the thread, or `None` for an action of the simulator.
     pub thread: Option<&'static str>,
-    /// Why.
+    /// The reason why the task is running.
     pub cause: Cause,
 }
 
-/// What becomes of a frame.
+/// A step in the delivery of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It does not get through for now.
+    /// The message is held back for now.
     Held,
-    /// A byte of it is changed.
+    /// One byte of the message was corrupted.
     Damaged,
-    /// The other machine has it.
+    /// The message reached the destination host.
     Arrived,
-    /// A task of this thread has it.
+    /// A task on the named thread read the message.
     Read(&'static str),
-    /// No task ever will, and why.
+    /// The message will never be read, for the given reason.
     Lost(&'static str),
 }
 
-/// What takes a task's time.
+/// The activity that a task spends time on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Busy {
-    /// Work of this kind holds its thread.
+    /// CPU work of the named kind occupies the task's thread.
     Work(&'static str),
-    /// It waits for a sync of this class.
+    /// The task waits for an fsync of the named I/O class.
     Sync(&'static str),
 }
 
-/// What an observer is told.
+/// An activity of the run that is reported to an [`Observer`].
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs)]
 #[non_exhaustive]
 pub enum Seen<'a> {
-    /// A fact was recorded.
+    /// An event was recorded.
     Event { by: Actor, event: &'a dyn Event },
-    /// The fact that was told last violates a claim.
+    /// The most recently reported event violates a check.
     Violated,
-    /// A frame was handed to a connection. Numbers count from 1; a copy that a fault makes has its own.
+    /// A message was written to a connection. Ids start at 1, and a duplicate made by a fault gets
+    /// a new id.
     Sent { by: Actor, frame: u64, to: usize, class: &'static str, bytes: u64 },
-    /// It got on, or did not.
+    /// A message made progress, or was held or lost.
     Frame { frame: u64, step: Step },
-    /// Something that takes time began. If the process dies meanwhile, no end is told.
+    /// CPU work or an fsync started. If the process dies before it finishes, there is no matching
+    /// `Ended`.
     Began { by: Actor, ticket: u64, what: Busy },
-    /// It is over, or its task waits for it no longer.
+    /// The work or fsync with this ticket finished, or its task stopped waiting for it.
     Ended { host: usize, ticket: u64 },
 }

@@ -1,6 +1,7 @@
-//! What a run came to: one object, the same for people and for machines.
-//! The JSON object holds every measure, whatever columns a scenario prints. The exit code is a function of
-//! verdict and class, which are closed lists (`verdict`).
+//! The result of a run, from which both the human-readable and the JSON output are made.
+//!
+//! The JSON object has every metric, whichever columns the scenario prints. The exit code depends
+//! only on the verdict and the failure class, both defined in `verdict`.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -13,116 +14,118 @@ use crate::plan::{Drawn, Fired, Op, Plan};
 pub use crate::verdict::{Class, Excuse, Line, Verdict, Violation, Why, exit};
 use crate::world::Sight;
 
-/// What became of one kind of fault.
+/// Counters for one kind of fault in a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultTally {
-    /// Its word.
+    /// The name of the fault.
     pub kind: String,
-    /// Lines drawn.
+    /// The number of planned faults.
     pub drawn: u64,
-    /// Lines that acted.
+    /// The number of faults that fired.
     pub fired: u64,
-    /// What they did: tasks ended, bytes lost, frames held, operations and polls delayed.
+    /// The sum of their effects: tasks killed, bytes lost, messages held, and operations and polls
+    /// delayed.
     pub effects: u64,
 }
 
-/// A line of the plan that did nothing.
+/// A planned fault that had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Idle {
-    /// The fault's word.
+    /// The name of the fault.
     pub kind: String,
-    /// On whom it acted; nobody if it did not.
+    /// The hosts that it fired on. Empty if it did not fire.
     pub hosts: Vec<String>,
-    /// Why.
+    /// The reason why it had no effect.
     pub why: Why,
-    /// The same in a few words.
+    /// The reason as a short phrase.
     pub text: String,
-    /// Its place among the lines that acted.
+    /// Its index in `Outcome::fired`, if it is listed there.
     #[serde(skip)]
     pub fired: Option<usize>,
 }
 
-/// Whether a symptom was there.
+/// The result of evaluating one entry of `shows.symptoms`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SymptomSeen {
-    /// As the scenario writes it.
+    /// The symptom as written in the scenario.
     pub symptom: String,
-    /// What was measured.
+    /// The measured value, formatted for display.
     pub value: String,
-    /// Whether it holds.
+    /// Whether the symptom occurred.
     pub holds: bool,
 }
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// The scenario's name.
     pub scenario: String,
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// The verdict.
+    /// The overall verdict.
     pub verdict: Verdict,
-    /// With fewer acknowledged operations it would be vacuous.
+    /// A run with fewer acknowledged operations than this is vacuous.
     pub min_acks: u64,
-    /// The kind of failure, if it is one.
+    /// The class of the failure, if the run failed.
     pub class: Option<Class>,
-    /// Violated claims in order, but that one first which decides the class.
+    /// The violations in order, except that the one that determines `class` comes first.
     pub violations: Vec<Violation>,
-    /// What is not as promised and was let pass because of faults.
+    /// Deviations from a guarantee that were tolerated because of faults.
     pub excused: Vec<Excuse>,
-    /// What could not be decided, and why.
+    /// The reasons why the run is inconclusive.
     pub undecided: Vec<String>,
-    /// 128 bits over everything that happened, in hexadecimal.
+    /// A 128-bit hash of everything that happened, in hexadecimal.
     pub digest: String,
     /// The digest after every 1,024th entry.
     pub checkpoints: Vec<u128>,
-    /// Hash-order canaries at the seed's start and end; equal for one seed unless state leaks in.
+    /// Samples of the thread's hash keys at the start and end of the run. They are the same in
+    /// every run of a seed, unless outside state leaks in.
     pub canary: (u64, u64),
     /// Virtual time at the end.
     pub virtual_ns: Time,
-    /// Virtual time under load; what a study divides counts by.
+    /// The virtual duration of the load phase. Studies divide counts by it to get rates.
     pub load_ns: Time,
-    /// Digest entries.
+    /// The number of digest entries.
     pub events: u64,
-    /// Polls of tasks.
+    /// The number of task polls.
     pub polls: u64,
-    /// Share of virtual time that polls themselves took, in parts per million.
+    /// The fraction of virtual time spent on the polls themselves, in parts per million.
     pub poll_tax_ppm: u64,
-    /// Everything measured.
+    /// All metrics.
     pub measures: Vec<Measure>,
-    /// `sometimes` checks and how often they were reached.
+    /// Each `sometimes` check and the number of times it was reached.
     pub sometimes: Vec<(String, u64)>,
-    /// Kinds of faults and what became of them.
+    /// The counters for each kind of fault.
     pub faults: Vec<FaultTally>,
-    /// Lines of the plan that did nothing.
+    /// The planned faults that had no effect.
     pub idle: Vec<Idle>,
-    /// Claims that were watched: those over which the run could have failed.
+    /// The number of checks that could have failed the run (`always` and `eventually`).
     pub watched: u64,
-    /// Symptoms and whether they were there.
+    /// Each expected symptom and whether it occurred.
     pub shown: Vec<SymptomSeen>,
-    /// Lines of the plan as drawn.
+    /// The planned faults, as sampled before the run.
     pub drawn: Vec<Drawn>,
-    /// Lines of the plan as they acted; those that found nobody name no hosts.
+    /// The faults as they fired. A fault whose selector matched no host has an empty `hosts`.
     pub fired: Vec<Fired>,
-    /// Operations that clients asked for, in order, if the run was to write them down.
+    /// The operations that clients issued, in order, if the run was set to record them.
     pub asked: Vec<Op>,
-    /// Kinds of work that the profile charged.
+    /// The kinds of work for which the profile charged CPU time.
     pub charged: Vec<&'static str>,
-    /// The trace, if one was asked for.
+    /// The trace, if one was requested.
     pub trace: Vec<Line>,
-    /// Moments on disks that a trigger can wait for, if the whole trace was asked for: from when a delay
-    /// after it counts, the host, the word.
+    /// The disk events that a trigger can wait for, if a full trace was requested: (the time from
+    /// which a trigger's delay counts, host, event name).
     pub moments: Vec<(Time, String, &'static str)>,
-    /// When the `sometimes` that was asked for was first reached.
+    /// The time at which the `sometimes` check in `Options::explore` was first reached.
     pub reached_at: Option<Time>,
-    /// The digest's entries that were asked for.
+    /// The digest entries selected by `Options::window`.
     pub entries: Vec<Entry>,
-    /// How things stood at the instant that was asked for.
+    /// A snapshot of the cluster at the time `Options::look_at`.
     pub sight: Option<Sight>,
 }
 
 impl Outcome {
-    /// The exit code of this run alone.
+    /// Returns the exit code for this run alone.
     pub fn exit_code(&self) -> i32 {
         self.verdict.exit_code(self.class)
     }
@@ -132,19 +135,20 @@ impl Outcome {
         !matches!(self.verdict, Verdict::Pass | Verdict::Shown)
     }
 
-    /// The faults that fired as a plan that replays them.
+    /// Returns a plan that replays the faults that fired.
     pub fn plan(&self) -> Plan {
         let scenario = Some(self.scenario.clone());
         let seed = Some(self.seed);
         Plan { exact: self.fired.clone(), scenario, seed, ..Plan::default() }
     }
 
-    /// A measure by name.
+    /// Looks up a metric by name.
     pub fn measure(&self, name: &str) -> Option<&Measure> {
         self.measures.iter().find(|m| m.name == name)
     }
 
-    /// The documented JSON object; `cure` is the same of the scenario's cure.
+    /// Returns the documented JSON object. `cure` is the outcome of the fixed scenario
+    /// (`shows.cure`), if it was run.
     pub fn json(&self, cure: Option<&Outcome>) -> Value {
         let measures: Map<String, Value> =
             self.measures.iter().map(|m| (m.name.to_string(), json!(m.number()))).collect();
@@ -182,6 +186,6 @@ impl Outcome {
 pub struct Examined {
     /// The verdict, violations and metrics.
     pub outcome: Outcome,
-    /// What the verdict rests on.
+    /// The evidence for the verdict.
     pub evidence: Evidence,
 }

@@ -1,6 +1,7 @@
-//! Panics of node code. They end a boot of one host, not the simulator, so they are caught and their text is
-//! kept for the verdict instead of being printed. Panics of the simulator itself print and unwind as usual.
-//! The panic hook tells the two apart by a thread-local flag.
+//! Panic handling for node code. A node's panic kills the process on one host, not the simulator,
+//! so it is caught and its message is saved for the verdict instead of being printed. Panics of the
+//! simulator itself print and unwind as usual. The panic hook distinguishes the two by a
+//! thread-local flag.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, resume_unwind};
@@ -10,7 +11,7 @@ use madsim::task::NodeId;
 
 use crate::unsupported;
 
-/// Whose code this thread is running.
+/// The kind of code that this thread is running.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Running {
     Simulator,
@@ -21,7 +22,7 @@ enum Running {
 /// A panic that was caught.
 #[derive(Default)]
 pub(crate) struct Panic {
-    /// Its message and location.
+    /// The panic's message and location.
     pub text: String,
     /// The madsim node, if a madsim task panicked.
     pub node: Option<NodeId>,
@@ -32,7 +33,7 @@ thread_local! {
     static RUNNING: Cell<Running> = const { Cell::new(Running::Simulator) };
 }
 
-/// Installs the panic hook, once for the process.
+/// Installs the panic hook, once per process.
 pub(crate) fn contain_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
@@ -50,8 +51,8 @@ pub(crate) fn contain_panics() {
     });
 }
 
-/// madsim's task library aborts the process if a task panics while it is dropped. Without this the
-/// first panic, which is the cause, would never be printed.
+/// Prints the saved panic before the process aborts. madsim's task library aborts if a task panics
+/// while it is being dropped, and the original panic would otherwise never be printed.
 fn announce_abort() {
     if let Some(Panic { text, .. }) = LAST_PANIC.take() {
         eprintln!("error: a madsim task panicked in `Drop`, which aborts the process: {text}");
@@ -67,7 +68,7 @@ fn describe(info: &PanicHookInfo<'_>) -> String {
     }
 }
 
-/// Runs node code that may panic; the error is the panic's message and location.
+/// Runs node code and catches a panic. The error is the panic's message and location.
 #[inline]
 pub(crate) fn contained<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     let before = RUNNING.replace(Running::HostTask);
@@ -76,8 +77,8 @@ pub(crate) fn contained<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     result.map_err(|_| LAST_PANIC.take().unwrap_or_default().text)
 }
 
-/// Runs madsim's executor, and catches a panic of one of its tasks. A panic inside [`uncontained`] goes on
-/// unwinding.
+/// Runs madsim's executor, and catches a panic in one of its tasks. A panic inside [`uncontained`]
+/// continues to unwind.
 pub(crate) fn contain_madsim_tasks<T>(block_on: impl FnOnce() -> T) -> Result<T, Panic> {
     RUNNING.set(Running::MadsimTask);
     let result = catch_unwind(AssertUnwindSafe(block_on));

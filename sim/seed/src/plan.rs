@@ -1,10 +1,14 @@
-//! The plan: what goes wrong, in three layers.
+//! The plan of a run: which faults it injects. A plan has three forms.
 //!
-//! *Drawn*: ranges and chances are resolved by draws keyed to the scenario's line; selectors such as
-//! `leader` and triggers such as `snapshot_started #2` are still symbolic. *Fired*: what happened, with
-//! hosts, time, trigger and the survivors of power losses. *Artifact*: fired lines and left-out operations
-//! as a file; replaying it under its seed, no draw decides whom a fault hits, when, or what survives. An
-//! artifact that was shrunk may also calm the weather, end the load early, and wait for events again.
+//! - *Drawn*: ranges and probabilities have been sampled from random streams keyed by the
+//!   `[[fault]]` entry. Selectors such as `leader` and triggers such as `snapshot_started #2` are
+//!   still symbolic.
+//! - *Fired*: the faults as they happened, with hosts, time, trigger and the data that survived
+//!   each power loss.
+//! - *Plan file* (artifact): the fired faults and the skipped client operations, as TOML. When it
+//!   is replayed with its seed, the target and time of each fault and the surviving data are fixed.
+//!   A shrunk plan file may also turn off jitter, end the load phase early, and trigger faults by
+//!   events again.
 
 mod artifact;
 mod between;
@@ -34,29 +38,30 @@ use crate::model::files::Survivor;
 use crate::registry::{Params, Registry};
 pub use crate::world::{EACH, Each};
 
-/// On whom a fault acts.
+/// Selects the hosts that a fault targets (the `on` key).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Selector {
-    /// The host that says it leads, latest; of brokers the controller.
+    /// The host that most recently reported being the leader. For brokers, the controller.
     Leader,
-    /// A live host other than that one, drawn; it may be a candidate.
+    /// A random live host other than the leader. It may be a candidate.
     Follower,
-    /// A live host, drawn.
+    /// A random live host.
     One,
-    /// Less than half of the hosts, drawn, as many as possible.
+    /// A random set of hosts of the largest size that is less than half of the cluster.
     Minority,
-    /// More than half of them, drawn, as few as possible.
+    /// A random set of hosts of the smallest size that is more than half of the cluster.
     Majority,
-    /// Every live host, all at once: one line.
+    /// All live hosts simultaneously, as a single fault.
     Each,
-    /// The host on which the trigger happened.
+    /// The host on which the triggering event occurred.
     There,
-    /// Hosts by name, in this order. Of `between` a name may be `leader` or `follower`.
+    /// The named hosts, in this order. If they come from `between`, a name may be `leader` or
+    /// `follower`.
     Named(Vec<String>),
 }
 
 impl Selector {
-    /// Parses a selector; `nodes` bounds the host numbers.
+    /// Parses a selector for a cluster of `nodes` hosts.
     pub fn parse(text: &str, nodes: u64) -> Result<Selector, String> {
         Ok(match text {
             "leader" => Selector::Leader,
@@ -70,8 +75,8 @@ impl Selector {
                 let names: Vec<String> = text.split(',').map(|s| s.trim().to_string()).collect();
                 if names.iter().any(|s| !is_node(s, nodes)) {
                     return Err(format!(
-                        "`{text}` is not leader, follower, one, minority, majority, each, there, or \
-                         a host n1 to n{nodes}"
+                        "unknown target `{text}`; expected leader, follower, one, minority, \
+                         majority, each, there, or a host from n1 to n{nodes}"
                     ));
                 }
                 Selector::Named(names)
@@ -79,7 +84,7 @@ impl Selector {
         })
     }
 
-    /// As it is written.
+    /// Formats the selector as it is written in a scenario.
     pub fn show(&self) -> String {
         match self {
             Selector::Leader => "leader".into(),
@@ -94,57 +99,60 @@ impl Selector {
     }
 }
 
-/// A `[[fault]]` of a scenario.
+/// A `[[fault]]` entry of a scenario.
 #[derive(Clone, Debug)]
 pub struct FaultSpec {
-    /// The fault's word.
+    /// The name of the fault.
     pub kind: String,
-    /// Its parameters as written; `a|b` is a choice to draw, `low..high` a range.
+    /// The parameters as written. `a|b` is a random choice and `low..high` is a range.
     pub params: Params,
-    /// On whom.
+    /// The hosts to target.
     pub on: Selector,
-    /// After the load has begun; or after an event.
+    /// When the fault fires: at a time after the load phase starts, or after an event.
     pub when: WhenSpec,
-    /// For how long; zero is until the heal.
+    /// How long the fault lasts. Zero means until the heal phase.
     pub lasts: Lasts,
-    /// The share of seeds in which the line is on.
+    /// The probability that a seed includes this fault.
     pub chance: Ratio,
-    /// How many times.
+    /// The inclusive range from which the number of firings is sampled.
     pub times: (u64, u64),
 }
 
-/// When a fault may act.
+/// The `when` key of a `[[fault]]`, before its ranges are sampled.
 #[derive(Clone, Debug)]
 pub enum WhenSpec {
-    /// At a time after the load has begun.
+    /// At a time after the load phase starts.
     At(Span),
-    /// After the n-th event of that word in the load.
+    /// After the n-th occurrence of an event during the load phase.
     Event {
-        /// The event's word.
+        /// The name of the event.
         word: String,
-        /// On which host; any if nothing is said.
+        /// The host whose events count, or `None` for any host.
         on: Option<String>,
-        /// Which occurrence, counted from 1: a range to draw from, or `EACH` twice.
+        /// The range from which the triggering occurrence (1 = first) is sampled, or `(EACH, EACH)`
+        /// for every occurrence.
         nth: (u64, u64),
-        /// How long after it.
+        /// The delay between the event and the fault.
         after: Span,
     },
 }
 
 host::settings! {
-    /// What every `[[fault]]` may say.
+    /// The keys common to every `[[fault]]`.
     pub struct FaultHead {
-        /// The fault's word.
+        /// The name of the fault to inject.
         kind: Text = "";
-        /// On whom: leader, follower, one, minority, majority, each, there, or hosts such as n1,n3.
+        /// The hosts to target: leader, follower, one (a random host), minority, majority, each,
+        /// there (the host of the triggering event), or names such as n1,n3.
         on: Text = "one";
-        /// How long: a time, a range, `around` the timeouts of `[swarm]`, or several with `|` between
-        /// them. The default, zero, lasts until the heal.
+        /// How long the fault lasts: a duration, a range, `around` (near one of the timeouts in
+        /// `swarm.around`), or alternatives separated by `|`. The default, zero, lasts until the
+        /// heal phase.
         lasts: Text = "0ns";
-        /// The share of seeds in which this line is on.
+        /// The probability that a seed includes this fault.
         chance: Ratio = "100%";
-        /// How many times: a number, or a range from which one is drawn. With `nth = "each"`: at most so
-        /// often, and without it as often as the event comes.
+        /// How many times the fault fires: a number, or a range to sample from. With `nth = "each"`
+        /// it is an upper limit, and there is no limit by default.
         times: Text = "1";
     }
 }
@@ -162,11 +170,16 @@ fn counts(text: &str, low: u64, high: u64) -> Result<(u64, u64), String> {
         Some((a, b)) => (one(a)?, one(b)?),
         None => (one(text)?, one(text)?),
     };
-    if a > b { Err(format!("`{text}` runs backwards")) } else { Ok((a, b)) }
+    if a > b {
+        Err(format!("range `{text}` starts after it ends; write LOW..HIGH"))
+    } else {
+        Ok((a, b))
+    }
 }
 
 impl FaultSpec {
-    /// Reads `[[fault]]` number `i`.
+    /// Reads the `[[fault]]` entry at index `i`. Reports errors to `reader` and returns `None` if
+    /// it is invalid.
     pub fn read(
         reader: &mut Reader<'_>,
         registry: &Registry,
@@ -179,7 +192,10 @@ impl FaultSpec {
         let mut head: FaultHead = reader.settings(&section, "");
         let Some(word) = registry.fault(&head.kind.0) else {
             let hint = params::hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
-            reader.problem(&format!("{section}.kind"), format!("no fault `{}`{hint}", head.kind.0));
+            reader.problem(
+                &format!("{section}.kind"),
+                format!("unknown fault `{}`{hint}", head.kind.0),
+            );
             reader.accept_below(&section);
             return None;
         };
@@ -214,7 +230,7 @@ impl FaultSpec {
         }
         let when = when?;
         let mut times = times.ok()?;
-        // A line that strikes each time has a bound only if one is given.
+        // A fault with `nth = "each"` has no limit unless `times` is set.
         let key = format!("{section}.times");
         let bound = reader.effective.iter_mut().rfind(|e| e.key == key && e.origin == "default");
         if let Some(bound) = bound.filter(|_| when.is_each()) {
@@ -231,7 +247,8 @@ impl FaultSpec {
         })
     }
 
-    /// Resolves what this line's draws decide.
+    /// Samples the planned faults of this entry and appends them to `out`. `index` is the entry's
+    /// position in the scenario.
     fn draw(&self, draws: &Draws, swarm: &Swarm, line: u64, out: &mut Vec<Drawn>) {
         let mut rng = draws.stream("plan", line, 0);
         if swarm.is_off(draws, &self.kind) || !rng.chance(self.chance.0) {
@@ -271,26 +288,26 @@ fn within(rng: &mut Rng, span: Span) -> Time {
     rng.between(nanos(span.min), nanos(span.max))
 }
 
-/// When a drawn line acts.
+/// When a planned fault fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum When {
-    /// That long after the load has begun.
+    /// This many nanoseconds after the load phase starts.
     At(Time),
-    /// After the n-th such event of the load.
+    /// After the n-th occurrence of an event during the load phase.
     Event {
-        /// The event's word.
+        /// The name of the event.
         word: String,
-        /// On which host; any if nothing is said.
+        /// The host whose events count, or `None` for any host.
         on: Option<String>,
-        /// Which occurrence, counted from 1; or `EACH`.
+        /// The occurrence that triggers the fault (1 = first), or `EACH`.
         nth: u64,
-        /// How long after it.
+        /// The delay between the event and the fault.
         after: Time,
     },
 }
 
 impl When {
-    /// For people.
+    /// Formats the trigger for display, such as `booted #3 on n1 + 5.000 ms`.
     pub fn show(&self) -> String {
         let time = |ns: Time| format!("{} ms", host::unit::millis(ns));
         match self {
@@ -307,27 +324,28 @@ impl When {
     }
 }
 
-/// A line of the plan before it acts.
+/// A planned fault whose ranges have been sampled but which has not fired yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Drawn {
-    /// The fault's word.
+    /// The name of the fault.
     pub kind: String,
-    /// Its parameters, drawn.
+    /// The sampled parameters.
     pub params: Params,
-    /// On whom.
+    /// The hosts to target.
     pub on: Selector,
-    /// When.
+    /// The time or event that triggers the fault.
     pub when: When,
-    /// For how long, in nanoseconds; zero is until the heal.
+    /// The duration in nanoseconds. Zero means until the heal phase.
     pub lasts: Time,
-    /// Which `[[fault]]` of the scenario, and which of its times: what its own draws are keyed by.
+    /// The index of the scenario's `[[fault]]` entry and the repetition number. They key the
+    /// fault's random streams.
     pub origin: (u64, u64),
-    /// How it strikes at each occurrence of its event, if it does.
+    /// The limit and delay range, if the fault fires at every occurrence of its event.
     pub each: Option<Each>,
 }
 
 impl Drawn {
-    /// The line that it becomes at the n-th occurrence of its event.
+    /// Returns the single planned fault for occurrence `n` of an `nth = "each"` trigger.
     pub(crate) fn strike(&self, n: u64, delay: Time) -> Drawn {
         let mut line = Drawn { origin: (self.origin.0, n), each: None, ..self.clone() };
         if let When::Event { nth, after, .. } = &mut line.when {
@@ -337,64 +355,65 @@ impl Drawn {
     }
 }
 
-/// A line of the plan after it acted.
+/// A fault as it actually fired.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fired {
-    /// The fault's word.
+    /// The name of the fault.
     pub kind: String,
-    /// Its parameters.
+    /// The parameters that it fired with.
     pub params: Params,
-    /// The hosts it hit.
+    /// The hosts that it targeted.
     pub hosts: Vec<String>,
-    /// When, in nanoseconds since the start of the run.
+    /// The time at which it fired, in nanoseconds since the start of the run.
     pub at: Time,
-    /// What it waited for, for people.
+    /// A human-readable description of its trigger.
     pub trigger: String,
-    /// For how long, in nanoseconds; zero is until the heal.
+    /// The duration in nanoseconds. Zero means until the heal phase.
     pub lasts: Time,
-    /// What each power loss left.
+    /// The unsynced data that survived each power loss, by host.
     pub survivors: Vec<(String, Vec<Survivor>)>,
-    /// What its own draws are keyed by; the same however many lines stand before it.
+    /// The key of the fault's random streams. It does not depend on the fault's position in the
+    /// plan.
     pub origin: (u64, u64),
-    /// An event for which the line of an artifact waits, instead of for a time.
+    /// In a plan file, an event that triggers the fault instead of the time `at`.
     pub when: Option<When>,
 }
 
-/// Where the delays of links and disks come from.
+/// Whether link and disk latencies are random or constant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sky {
-    /// Each is drawn, as the profile spreads them.
+    /// Each latency is sampled from the profile's distribution.
     #[default]
     Drawn,
-    /// Each is the profile's median.
+    /// Each latency is the median of the profile's distribution.
     Calm,
 }
 
-/// A plan to run.
+/// The faults of a run, and any restrictions on its workload.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// Lines still to be resolved.
+    /// Planned faults whose targets and triggers are resolved during the run.
     pub drawn: Vec<Drawn>,
-    /// Lines that are given exactly.
+    /// Faults to replay exactly.
     pub exact: Vec<Fired>,
-    /// Operations to leave out.
+    /// The client operations to skip.
     pub mask: Mask,
-    /// Where the delays of links and disks come from.
+    /// Whether link and disk latencies are random or constant.
     pub sky: Sky,
-    /// The load ends after so many nanoseconds, if the scenario does not end it sooner.
+    /// The maximum duration of the load phase, in nanoseconds. The scenario may end it sooner.
     pub load: Option<Time>,
-    /// Of an artifact: the scenario it belongs to.
+    /// The scenario that a plan file belongs to.
     pub scenario: Option<String>,
-    /// Of an artifact: the seed under which it acted.
+    /// The seed with which a plan file was recorded.
     pub seed: Option<u64>,
-    /// Of an artifact: where the run left the draws of that seed.
+    /// The point at which a plan file's run branched from that seed.
     pub branch: Option<Branch>,
-    /// Of a kept artifact: what came of it, and under what.
+    /// The expected result of a saved plan, and the settings that produced it.
     pub expect: Option<Expect>,
 }
 
 impl Plan {
-    /// Draws the plan of a seed.
+    /// Samples the plan of a seed.
     pub fn draw(specs: &[FaultSpec], swarm: &Swarm, draws: &Draws) -> Plan {
         let mut drawn = Vec::new();
         for (line, spec) in specs.iter().enumerate() {
@@ -403,13 +422,14 @@ impl Plan {
         Plan { drawn, ..Plan::default() }
     }
 
-    /// How many acknowledgements make a run worth a verdict, where a scenario asks for so many. A plan that
-    /// leaves out load on purpose has tested something with the first.
+    /// Returns the number of acknowledged operations below which the run is vacuous, given the
+    /// scenario's `min_acks`. A plan that deliberately reduces the workload needs at most one.
     pub fn min_acks(&self, asked: u64) -> u64 {
         if self.is_whole() { asked } else { asked.min(1) }
     }
 
-    /// Whether the load is all that the scenario asks for.
+    /// Whether the plan runs the scenario's full workload, without skipping operations or ending
+    /// early.
     pub fn is_whole(&self) -> bool {
         self.load.is_none() && self.mask == Mask::default()
     }

@@ -1,8 +1,10 @@
-//! Hardware: every constant of a machine, read from a file in `sim/profiles/` and from nowhere else.
+//! Profiles: the hardware constants of a simulated host. They all come from a file in
+//! `sim/profiles/`.
 //!
-//! Each constant is a table with its value, what it means physically, where it comes from, and the report
-//! rows it was fitted on. Prices of named kinds of work (`[cost.snapshot_serialize.base]`) belong to the
-//! profile too: node code says what it does, the machine says what that costs.
+//! Each constant is a table with its value, its physical meaning, its origin, and the rows of
+//! published reports that it was fitted to. The CPU costs of named kinds of work
+//! (`[cost.snapshot_serialize.base]`) are part of the profile too: node code declares the work, and
+//! the profile sets its cost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,101 +16,105 @@ use host::unit::{Quantiles, Rate, Ratio, Size, Span, nanos};
 use crate::doc::{Item, Reader, Value};
 use crate::model::memory::{Collector, MemoryLaw};
 
-/// Constants that a profile may leave out, for every machine of the kind has them: those of its kernel, whose
-/// defaults are Linux's; that a host is a machine; and that its threads and timers are on time.
+/// Constants that a profile may omit. By default the kernel's retransmission timeouts are Linux's,
+/// each host has dedicated cores, and threads and timers wake without delay.
 const OF_ITS_KIND: &[&str] =
     &["link_retransmit_dial", "link_retransmit_max", "processors", "thread_wake", "timer_lateness"];
 
-// All other defaults are the least allowed values and are never in force: a profile that leaves a
-// constant out is refused.
+// All other defaults are the minimum allowed values and are never used, because a profile that
+// omits one of those constants is rejected.
 host::settings! {
-    /// Whose the devices are.
+    /// Whether each host has dedicated devices or all hosts share them.
     pub enum Devices { Own = "own", Shared = "shared" }
 
-    /// The constants of one kind of machine.
+    /// The hardware constants of a profile.
     pub struct Hardware {
-        /// One-way delay of a frame between two hosts.
+        /// The one-way latency of a message between two hosts.
         link_latency: Quantiles = "p0 0ns, p100 0ns";
-        /// Speed of each directed link.
+        /// The bandwidth of each link, per direction.
         link_bandwidth: Rate = "1kB/s", "1kB/s..1TB/s";
-        /// Bytes that may be under way on a connection before its sender waits.
+        /// The maximum bytes in flight on a connection before the sender blocks.
         link_window: Size = "64KiB", "64KiB..1GiB";
-        /// First retransmission of a frame that a cut or a loss has swallowed; each further one
-        /// waits twice as long.
+        /// The initial retransmission timeout for a message dropped by a partition or packet loss.
+        /// It doubles with each retry.
         link_retransmit: Duration = "1ms", "1ms..10s";
-        /// First retransmission of a connection request; each further one waits twice as long.
+        /// The initial retransmission timeout for a connection request (SYN). It doubles with each
+        /// retry.
         link_retransmit_dial: Duration = "1s", "1ms..10s";
-        /// The longest wait between two retransmissions.
+        /// The maximum retransmission timeout.
         link_retransmit_max: Duration = "2min", "1ms..1h";
-        /// A connection whose frames were not taken for so long is given up by its sender.
+        /// The sender aborts a connection whose data stays unacknowledged for this long.
         link_give_up: Duration = "100ms", "100ms..1h";
-        /// Cores per host, or of the machine whose cores all hosts share.
+        /// The number of cores per host, or in total if `processors` is `shared`.
         cores: u64 = "1", "1..256";
-        /// Whether every host has cores of its own, or all share those of one machine, clients too.
+        /// Whether each host has dedicated cores (`own`) or all hosts, including clients, share one
+        /// set (`shared`).
         processors: Devices = "own";
-        /// How long a runnable thread keeps a core while others wait.
+        /// The scheduler's time slice: how long a thread keeps a core while others wait.
         quantum: Duration = "10us", "10us..1s";
-        /// How long a thread that sleeps takes to begin what another one hands to it.
+        /// The latency for an idle thread to wake up when another thread hands it work.
         thread_wake: Quantiles = "p0 0ns, p100 0ns";
-        /// Sustained sequential write speed of the device.
+        /// The disk's sustained sequential write bandwidth.
         disk_write_bandwidth: Rate = "1kB/s", "1kB/s..1TB/s";
-        /// Sequential read speed of the device.
+        /// The disk's sequential read bandwidth.
         disk_read_bandwidth: Rate = "1kB/s", "1kB/s..1TB/s";
-        /// Fixed time of one operation on the device.
+        /// The fixed cost of one disk operation.
         disk_operation: Duration = "0ns", "0ns..1s";
-        /// Time the device takes to make a flushed write durable.
+        /// The fsync latency: the time the disk takes to make written data durable.
         disk_sync: Quantiles = "p0 0ns, p100 0ns";
-        /// Speed of copying into and out of the page cache.
+        /// The bandwidth of copies to and from the page cache.
         cache_bandwidth: Rate = "1kB/s", "1kB/s..10TB/s";
-        /// Fixed time of one operation on the page cache.
+        /// The fixed cost of one page cache operation.
         cache_operation: Duration = "0ns", "0ns..1s";
-        /// Unsynced bytes of a host above which writers wait for the device.
+        /// The amount of dirty page cache per host above which writers block on the disk.
         dirty_limit: Size = "64KiB", "64KiB..1TiB";
-        /// Age at which unsynced bytes are written back without being asked for.
+        /// The age at which dirty data is written back without an fsync.
         writeback_after: Duration = "1ms", "1ms..1h";
-        /// Room on each host's disk.
+        /// The capacity of each host's disk.
         disk_capacity: Size = "1MiB", "1MiB..1024GiB";
-        /// Whether every host has a device of its own or all share one.
+        /// Whether each host has a dedicated disk (`own`) or all hosts share one (`shared`).
         disk_devices: Devices = "own";
-        /// Files whose operations a device serves side by side; each has the speed of the device for itself.
+        /// The number of files that a disk serves in parallel, each at the full bandwidth.
         disk_lanes: u64 = "1", "1..64";
-        /// From power to the first step of the node's process.
+        /// The time from power-on until the node's process starts.
         boot_time: Span = "0ns", "0ns..1h";
-        /// Difference of each host's monotonic clock from true time, at most, in parts per million.
+        /// The maximum drift of each host's monotonic clock from true time, in parts per million.
         clock_drift_ppm: u64 = "0", "0..100000";
-        /// Offset of each host's wall clock from true time, at most.
+        /// The maximum offset of each host's wall clock from true time.
         clock_offset: Duration = "0ns", "0ns..1h";
-        /// How long after its time a timer wakes who waits for it.
+        /// How long after its deadline a timer fires.
         timer_lateness: Quantiles = "p0 0ns, p100 0ns";
-        /// Who frees what a process drops: the program itself, or a collector.
+        /// The garbage collector to model. With `none`, dropped memory is freed immediately.
         memory_collector: Collector = "none";
-        /// What a process may hold before the system ends it.
+        /// The memory that a process may use before the OS kills it.
         memory_limit: Size = "1MiB", "1MiB..1024TiB";
-        /// What a collected heap may hold; beyond it .NET refuses and V8 ends.
+        /// The maximum size of a garbage-collected heap. Beyond it, .NET fails the allocation and
+        /// V8 aborts.
         memory_heap_limit: Size = "1MiB", "1MiB..1024TiB";
-        /// The largest object.
+        /// The maximum size of one object.
         memory_object_max: Size = "1MiB", "1MiB..1024TiB";
-        /// What the runtime holds from the start.
+        /// The memory that the runtime uses at startup.
         memory_baseline: Size = "0B", "0B..1TiB";
-        /// From this size on only a full collection frees an object.
+        /// The size from which an object is large. Only a full collection frees large objects.
         memory_large_object: Size = "1B", "1B..1TiB";
-        /// Small objects allocated between two collections of the young generation.
+        /// The bytes of small objects allocated between two young-generation collections.
         memory_young: Size = "64KiB", "64KiB..1TiB";
-        /// How long one of those stops every thread.
+        /// The stop-the-world pause of a young-generation collection.
         memory_young_pause: Duration = "0ns", "0ns..1h";
-        /// The share of the heap's limit at which a full collection begins by itself.
+        /// The heap usage, as a percentage of the heap limit, that triggers a full collection.
         memory_collect_at: Ratio = "1%", "1%..100%";
-        /// How long a full collection stops every thread at least.
+        /// The minimum stop-the-world pause of a full collection.
         memory_pause_base: Duration = "0ns", "0ns..1h";
-        /// And how long for each 1,000,000 live bytes.
+        /// The additional pause of a full collection per 1,000,000 live bytes.
         memory_pause_per_live_mb: Duration = "0ns", "0ns..1h";
-        /// And how long for each 1,000,000 bytes of large objects, dead ones included.
+        /// The additional pause of a full collection per 1,000,000 bytes of large objects,
+        /// including dead ones.
         memory_pause_per_large_mb: Duration = "0ns", "0ns..1h";
     }
 }
 
 impl Hardware {
-    /// The law of a process's memory.
+    /// Returns the parameters of the memory model.
     pub fn memory(&self) -> MemoryLaw {
         MemoryLaw {
             collector: self.memory_collector,
@@ -126,7 +132,8 @@ impl Hardware {
         }
     }
 
-    /// Links, disks, threads and timers take their median every time.
+    /// Removes jitter: replaces the link, fsync, thread wake-up and timer latency distributions
+    /// with their medians.
     pub fn calm(&mut self) {
         for spread in [
             &mut self.link_latency,
@@ -139,54 +146,56 @@ impl Hardware {
     }
 }
 
-/// What a kind of work costs: `base + bytes * per_mb / 1 MB`.
+/// The CPU cost of a kind of work: `base + bytes * per_mb / 1 MB`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Price {
-    /// Nanoseconds each time.
+    /// The fixed cost, in nanoseconds.
     pub base_ns: u64,
-    /// Nanoseconds for each 1,000,000 bytes.
+    /// The cost per 1,000,000 bytes, in nanoseconds.
     pub per_mb_ns: u64,
 }
 
-/// A constant as a profile has it.
+/// One constant of a profile, with its provenance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Constant {
-    /// Its key below `profile`: `disk_sync`, `cost.snapshot_serialize.base`.
+    /// The key under `profile`, such as `disk_sync` or `cost.snapshot_serialize.base`.
     pub name: String,
-    /// As written.
+    /// The value as written.
     pub value: String,
-    /// The rows of reports that it was fitted on.
+    /// The rows of published reports that it was fitted to.
     pub fitted_on: Vec<String>,
-    /// `file:line:column`, or `--set`.
+    /// Where it was set: `file:line:column`, or `--set`.
     pub place: String,
 }
 
 impl Constant {
-    /// The kind of work whose price it is part of.
+    /// The kind of work that this constant is a cost of, if it is under `cost`.
     pub fn price_of(&self) -> Option<&str> {
         self.name.strip_prefix("cost.")?.rsplit_once('.').map(|(kind, _)| kind)
     }
 }
 
-/// A machine: constants and prices.
+/// A hardware profile: the hardware constants and the CPU costs of work.
 #[derive(Clone, Debug, Default)]
 pub struct Profile {
-    /// The constants.
+    /// The parsed hardware constants.
     pub hardware: Hardware,
-    /// Every constant that was written.
+    /// Every constant that was set explicitly, with its provenance.
     pub constants: Vec<Constant>,
     prices: BTreeMap<String, Price>,
 }
 
 impl Profile {
-    /// How long a piece of work holds its thread, in nanoseconds. Work without a price is free.
+    /// Returns how long `work` occupies its thread, in nanoseconds. Work without a configured cost
+    /// is free.
     pub fn price(&self, work: Work) -> u64 {
         let Some(price) = self.prices.get(work.kind) else { return 0 };
         let bytes = u128::from(work.bytes) * u128::from(price.per_mb_ns) / 1_000_000;
         price.base_ns.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX))
     }
 
-    /// Makes the machine so many times smaller. What an operation costs, whatever its size, stays.
+    /// Scales the hardware down: divides bandwidths and capacities by `factor` and multiplies
+    /// per-byte costs by it. Fixed per-operation costs do not change.
     pub fn shrink(&mut self, by: u64) {
         let machine = &mut self.hardware;
         for rate in [
@@ -204,7 +213,7 @@ impl Profile {
         self.prices.values_mut().for_each(|price| price.per_mb_ns *= by);
     }
 
-    /// Reads the section `profile` of a scenario's document.
+    /// Reads the `profile` section of a scenario's document.
     pub fn read(reader: &mut Reader<'_>) -> Profile {
         let hardware = reader.settings("profile", ".value");
         let named = reader.doc.has_table("profile");
@@ -213,7 +222,7 @@ impl Profile {
         for field in Hardware::fields() {
             let written = reader.doc.get(&format!("profile.{}.value", field.name)).is_some();
             if named && !written && !OF_ITS_KIND.contains(&field.name) {
-                let text = format!("the profile does not say `{}`: {}", field.name, field.about);
+                let text = format!("the profile is missing `{}`: {}", field.name, field.about);
                 reader.problem("profile", text);
             }
         }
@@ -240,26 +249,27 @@ impl Profile {
     }
 }
 
-/// The paths below which a `value` was written.
+/// Returns the path of every table under `profile` that has a `value`.
 fn written(reader: &Reader<'_>) -> Vec<String> {
     let below = reader.doc.keys().filter(|k| k.starts_with("profile."));
     below.filter_map(|k| k.strip_suffix(".value")).map(str::to_string).collect()
 }
 
-/// A constant that comes from a file says what it means and where it is from.
+/// Reads a constant. One that comes from a file must have `about`, `origin` and `fitted_on`.
 fn provenance(reader: &mut Reader<'_>, path: &str) -> Constant {
     let item = reader.doc.get(&format!("{path}.value")).cloned();
     let from_file = item.as_ref().is_some_and(|i| i.place != "--set");
     for name in ["about", "origin"] {
         if reader.one(path, name).is_none() && from_file {
-            reader.problem(path, format!("a constant needs `{name}`"));
+            reader.problem(path, format!("this constant is missing the key `{name}`"));
         }
     }
     let key = reader.expect(path, "fitted_on");
     let fitted_on = match reader.doc.get(&key).map(|i| i.value.clone()) {
         Some(Value::Many(rows)) => rows,
         _ if from_file => {
-            let why = "a constant needs `fitted_on = [rows]`, empty if it is not fitted";
+            let why = "this constant is missing `fitted_on`, the list of report rows it was fitted to; \
+                 write `fitted_on = []` if there are none";
             reader.problem(path, why);
             Vec::new()
         }
@@ -281,10 +291,11 @@ mod tests {
 
     const SSD_LAN: &str = include_str!("../../profiles/ssd_lan.toml");
 
-    /// The profile without that constant, and what is wrong with it.
+    /// Reads `ssd_lan` without the constant `name`. Returns the profile and the error messages.
     fn without(name: &str) -> (Profile, Vec<String>) {
-        let (before, after) = SSD_LAN.split_once(&format!("[{name}]\n")).expect("it has it");
-        let (_, after) = after.split_once("\n[").expect("it is not the last");
+        let (before, after) =
+            SSD_LAN.split_once(&format!("[{name}]\n")).expect("the profile has the constant");
+        let (_, after) = after.split_once("\n[").expect("the constant is not the last table");
         let doc = Doc::parse("mine.toml", &format!("{before}[{after}"), "profile");
         let doc = doc.unwrap_or_else(|problems| panic!("{problems:?}"));
         let mut reader = Reader::new(&doc);
@@ -293,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_alike_everywhere_may_be_left_out() {
+    fn only_optional_constants_may_be_omitted() {
         for name in &OF_ITS_KIND[..2] {
             let (profile, problems) = without(name);
             assert_eq!(problems, [""; 0], "{name}");
@@ -303,7 +314,7 @@ mod tests {
         }
         let (_, problems) = without("link_retransmit");
         assert!(
-            problems[0].starts_with("the profile does not say `link_retransmit`"),
+            problems[0].starts_with("the profile is missing `link_retransmit`"),
             "{problems:?}"
         );
     }

@@ -1,7 +1,8 @@
-//! Who is ready for a turn: the engine, and tasks that were woken. Like the world it lies in the run's
-//! thread, so that waking somebody is a look at a byte and perhaps a push.
+//! The executor's run queue, which holds the engine and the woken tasks. Like the world, it is
+//! thread-local to the run, so a wake-up only checks one byte and at most pushes to a vector.
 //!
-//! Whoever is woken during their own turn is ready after it; whoever is woken twice has one turn.
+//! A runner woken during its own poll is queued again afterwards. Several wake-ups result in one
+//! poll.
 
 use std::cell::RefCell;
 use std::task::Waker;
@@ -11,10 +12,10 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::Time;
 
-/// The virtual time that a turn takes.
+/// The range of virtual time that one poll takes.
 const TURN_NS: std::ops::Range<Time> = 50..100;
 
-/// Who has turns.
+/// The id of something that the executor polls: the engine or a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Runner(usize);
 
@@ -25,7 +26,7 @@ impl Runner {
         Runner(task as usize + 1)
     }
 
-    /// Which task it is, if it is not the engine.
+    /// The task id, or `None` for the engine.
     pub fn task(self) -> Option<u64> {
         (self.0 as u64).checked_sub(1)
     }
@@ -34,7 +35,8 @@ impl Runner {
         READY.with_borrow_mut(|ready| ready.wake(self));
     }
 
-    /// Wakes this runner through its waker, which madsim's timers and tasks may do between two turns.
+    /// Wakes this runner through its `Waker`. madsim's timers and tasks may call this between two
+    /// polls.
     pub fn wake_from_waker(self) {
         READY.with_borrow_mut(|ready| {
             ready.woken_by_madsim |= !ready.in_turn;
@@ -52,16 +54,17 @@ enum State {
     Over,
 }
 
-/// All runners of a run.
+/// The run queue and the state of every runner.
 pub(crate) struct Ready {
     queue: Vec<Runner>,
     states: Vec<State>,
-    /// Decides the schedule. It is separate from madsim's generator, which node code also draws from.
+    /// Decides the schedule. It is separate from madsim's generator, which node code also uses.
     rng: Option<Xoshiro256PlusPlus>,
     /// Set while the executor has yielded to madsim.
     executor: Option<Waker>,
     in_turn: bool,
-    /// Whether a task was ever woken between two turns, which only madsim's timers and tasks can do.
+    /// Whether a task was ever woken between two polls, which only madsim's timers and tasks can
+    /// do.
     woken_by_madsim: bool,
 }
 
@@ -81,21 +84,21 @@ impl Ready {
         }
     }
 
-    /// The engine has the first turn.
+    /// Resets the queue for a new run, in which the engine is polled first.
     pub fn begin(&mut self, seed: u64) {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
-        // The schedule is the one that madsim's executor gives this seed, and madsim first draws a date and
-        // picks its main task.
+        // To reproduce madsim's schedule for this seed, consume the two values that madsim samples
+        // first: a start date and the choice of its main task.
         rng.gen_range(0..365 * 24 * 3600_u64);
         rng.gen_range(0..1_usize);
         *self = Ready { states: vec![State::Runs], rng: Some(rng), ..Ready::new() };
     }
 
     fn rng(&mut self) -> &mut Xoshiro256PlusPlus {
-        self.rng.as_mut().expect("the run has begun")
+        self.rng.as_mut().expect("the run has started")
     }
 
-    /// Samples the duration of a turn.
+    /// Samples the virtual duration of one poll.
     #[inline(always)]
     pub fn turn_ns(&mut self) -> Time {
         self.rng().gen_range(TURN_NS)
@@ -111,7 +114,7 @@ impl Ready {
         self.executor = Some(executor.clone());
     }
 
-    /// The executor is running and needs no notification.
+    /// Clears the executor's waker, because the executor is running and needs no notification.
     pub fn forget_executor(&mut self) {
         self.executor = None;
     }
@@ -128,9 +131,9 @@ impl Ready {
         self.woken_by_madsim
     }
 
-    /// One more task, which is ready.
+    /// Registers a new task and queues it.
     pub fn admit(&mut self, runner: Runner) {
-        assert_eq!(runner.0, self.states.len(), "tasks are counted as they come");
+        assert_eq!(runner.0, self.states.len(), "task ids must be consecutive");
         self.states.push(State::Waits);
         self.wake(runner);
     }
@@ -153,7 +156,7 @@ impl Ready {
         self.queue.is_empty()
     }
 
-    /// Samples one of the ready runners for the next turn.
+    /// Removes a random runner from the queue and marks it as running.
     #[inline(always)]
     pub fn pick(&mut self) -> Runner {
         let count = self.queue.len();
@@ -163,12 +166,12 @@ impl Ready {
         runner
     }
 
-    /// The runner that was picked is about to be polled.
+    /// Records that the picked runner is about to be polled.
     pub fn begin_turn(&mut self) {
         self.in_turn = true;
     }
 
-    /// A turn is over; it may have been the runner's last.
+    /// Records the end of a poll. `finished` means that the runner will not be polled again.
     pub fn ran(&mut self, runner: Runner, last: bool) {
         self.in_turn = false;
         let after = if last { State::Over } else { State::Waits };
@@ -183,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wakes_come_to_one_turn_and_none_after_the_last() {
+    fn wakeups_coalesce_and_finished_task_is_not_queued() {
         let mut ready = Ready::new();
         let task = Runner::of(0);
         ready.begin(0);
@@ -192,7 +195,7 @@ mod tests {
         ready.ran(Runner::ENGINE, false);
         assert_eq!((ready.queue.len(), ready.pick()), (1, task));
         ready.wake(task);
-        assert!(ready.is_empty(), "not while it runs");
+        assert!(ready.is_empty(), "a running task must not be queued");
         ready.ran(task, false);
         assert_eq!((ready.queue.len(), ready.pick()), (1, task));
         ready.wake(task);

@@ -1,6 +1,7 @@
-//! The vocabulary: every node, workload, fault and check by its word. The kernel knows none of them; the
-//! program's table of contents hands them in, and a user's own node is one more line there.
-//! Each word brings its parameters, so parsing, `explain` and `show` need no second list.
+//! The registry of all nodes, workloads, faults and checks, by name. The simulator core has none
+//! built in. The program registers them, and a user's node is one more entry in that list.
+//!
+//! Each entry describes its parameters, so parsing, `explain` and `show` share one source.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -20,10 +21,10 @@ use crate::fault::Fault;
 use crate::workload::Workload;
 use crate::world::Moment;
 
-/// Values as written, by key. Which keys there may be, the word's fields say.
+/// Unparsed parameter values, by key. The valid keys are the `fields` of the [`Word`].
 pub type Params = BTreeMap<String, String>;
 
-/// A boxed boot of a node.
+/// The future that runs a node from one boot until it exits.
 pub type NodeFuture = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 /// Boots a node on a host.
 pub type Boot = Arc<dyn Fn(Host, Members) -> NodeFuture + Send + Sync>;
@@ -32,23 +33,24 @@ type Made<T> = Result<T, (String, String)>;
 type Maker<T> = Box<dyn Fn(&Params) -> Made<T> + Send + Sync>;
 type Fits = Box<dyn Fn(&Params, u64) -> Result<(), String> + Send + Sync>;
 
-/// A word with parameters, and how to make the thing it names.
+/// The definition of a node, workload or fault: its name, its parameters and its constructor.
 pub struct Word<T> {
-    /// The word.
+    /// The name that scenarios use.
     pub word: &'static str,
-    /// What it is, in a sentence or two.
+    /// A description in a sentence or two.
     pub about: &'static str,
-    /// Its parameters.
+    /// The parameters that it accepts.
     pub fields: Vec<Field>,
-    /// Events it records, by word; nodes and workloads only.
+    /// The names of the events that it emits. Only for nodes and workloads.
     pub events: &'static [&'static [&'static str]],
-    /// Deliberate defects it carries (word, what is wrong); nodes only.
+    /// The bugs that `--plant` can inject, as (name, description). Only for nodes.
     pub plants: &'static [(&'static str, &'static str)],
-    /// Whether what it records says what time of day it is; nodes and workloads only.
+    /// Whether its events contain wall-clock time. Only for nodes and workloads.
     pub dated: bool,
-    /// Checks that hold whatever happens to it, as a scenario writes them; nodes only.
+    /// The default checks, which must hold under any fault, as written in a scenario. Only for
+    /// nodes.
     pub promises: &'static [&'static str],
-    /// The default of `duration_jitter`; nodes only.
+    /// The default of `duration_jitter`. Only for nodes.
     pub(crate) duration_jitter: Option<&'static str>,
     make: Maker<T>,
     fits: Option<Fits>,
@@ -71,23 +73,24 @@ impl<T> Word<T> {
         Word { word, about, fields, events, plants, dated, promises, duration_jitter, make, fits }
     }
 
-    /// Makes the thing. The error names the parameter (empty: all of them together) and says why.
+    /// Constructs an instance. The error is (parameter, message), where the parameter is empty if
+    /// the combination of values is invalid.
     pub fn make(&self, params: &Params) -> Made<T> {
         (self.make)(params)
     }
 
-    /// Makes the thing with other values for some of its parameters.
+    /// Constructs an instance from `params` overridden by `changes`.
     pub(crate) fn changed(&self, params: &Params, changes: &Params) -> Result<T, String> {
         let names = || self.fields.iter().map(|field| field.name);
         if let Some(key) = changes.keys().find(|key| !names().any(|name| name == *key)) {
-            return Err(format!("`{}` has {}", self.word, unknown("setting", key, names())));
+            return Err(format!("`{}`: {}", self.word, unknown("setting", key, names())));
         }
         let all = params.clone().into_iter().chain(changes.clone()).collect();
         self.make(&all)
             .map_err(|(key, why)| if key.is_empty() { why } else { format!("{key}: {why}") })
     }
 
-    /// Whether it takes this value for this parameter, whatever the others are.
+    /// Validates the value of one parameter, ignoring constraints that involve the others.
     pub fn takes(&self, name: &str, text: &str) -> Result<(), String> {
         match self.make(&Params::from([(name.to_string(), text.to_string())])) {
             Err((key, why)) if !key.is_empty() => Err(why),
@@ -95,12 +98,12 @@ impl<T> Word<T> {
         }
     }
 
-    /// Whether these parameters suit so many hosts.
+    /// Validates the parameters for a cluster of `hosts` hosts.
     pub fn fits(&self, params: &Params, hosts: u64) -> Result<(), String> {
         self.fits.as_ref().map_or(Ok(()), |fits| fits(params, hosts))
     }
 
-    /// The same word, whose settings are checked against the number of hosts.
+    /// Adds a function that validates the settings against the number of hosts.
     pub fn fitting<C: Settings>(self, fits: fn(&C, u64) -> Result<(), String>) -> Word<T> {
         let fits = move |params: &Params, hosts| {
             let config = read(params).map_err(|(_, why)| why)?;
@@ -109,19 +112,19 @@ impl<T> Word<T> {
         Word { fits: Some(Box::new(fits)), ..self }
     }
 
-    /// The same word, for a node or workload that writes the time of a wall clock into what is recorded: its
-    /// runs are only the same on the same day.
+    /// Marks a node or workload whose events contain wall-clock time. Its runs are identical only
+    /// if they use the same simulated date.
     pub fn dated(self) -> Word<T> {
         Word { dated: true, ..self }
     }
 
-    /// The same word, for a node that promises so much in every scenario: checks as `[check]` writes them, of
-    /// the kinds `always` and `eventually`. They are watched where a scenario names none of these kinds.
+    /// Sets the node's default checks: `always` and `eventually` checks, written as in `[check]`.
+    /// They apply to a scenario that sets neither list.
     pub fn promising(self, promises: &'static [&'static str]) -> Word<T> {
         Word { promises, ..self }
     }
 
-    /// The same word, for a node whose scenarios have this `duration_jitter` unless they set their own.
+    /// Sets the default `duration_jitter` for scenarios that use this node.
     pub fn with_duration_jitter(self, share: &'static str) -> Word<T> {
         Word { duration_jitter: Some(share), ..self }
     }
@@ -132,14 +135,15 @@ pub(crate) fn simulator_events() -> impl Iterator<Item = &'static str> {
     KernelEvent::WORDS.iter().chain(Moment::WORDS).chain(ClientEvent::WORDS).copied()
 }
 
-/// `; did you mean ...?`, if one of the words is near enough to be meant.
+/// Returns `; did you mean ...?` if one of `words` is a close match for `word`, or an empty string.
 pub fn near<'a>(word: &str, words: impl IntoIterator<Item = &'a str>) -> String {
     nearest(word, words).map_or(String::new(), |near| format!("; did you mean `{near}`?"))
 }
 
-/// There is no such word, and which one may be meant.
+/// Formats the error for an unknown name, with a suggestion if there is a close match. `what` is
+/// the category, such as `check`.
 pub fn unknown<'a>(what: &str, word: &str, words: impl IntoIterator<Item = &'a str>) -> String {
-    format!("no {what} `{word}`{}", near(word, words))
+    format!("unknown {what} `{word}`{}", near(word, words))
 }
 
 fn read<S: Settings>(params: &Params) -> Made<S> {
@@ -150,7 +154,7 @@ fn read<S: Settings>(params: &Params) -> Made<S> {
     Ok(settings)
 }
 
-/// A node: production code that runs on a host.
+/// Defines a node: production code that runs on a host.
 pub fn node<C, F, R>(
     word: &'static str,
     about: &'static str,
@@ -175,7 +179,7 @@ where
     Word { plants, events, ..Word::new::<C>(word, about, make) }
 }
 
-/// A workload.
+/// Defines a workload.
 pub fn workload<C, W>(
     word: &'static str,
     about: &'static str,
@@ -192,7 +196,7 @@ where
     Word::new::<C>(word, about, make)
 }
 
-/// A fault.
+/// Defines a fault.
 pub fn fault<C, F>(
     word: &'static str,
     about: &'static str,
@@ -207,69 +211,71 @@ where
 }
 
 host::settings! {
-    /// The parameters of a fault that has none.
+    /// The settings type for a fault without parameters.
     pub struct NoParams {}
 }
 
-/// Makes a check from the text in parentheses, if there was one.
+/// Constructs a check from its optional argument, such as `5s` in `leader_within(5s)`.
 pub type MakeCheck = fn(Option<&str>) -> Result<Box<dyn Check>, String>;
 
-/// A check by its word.
+/// The definition of a check.
 pub struct CheckWord {
-    /// The word.
+    /// The name that scenarios use.
     pub word: &'static str,
-    /// The claim in English.
+    /// The property that it checks, in English.
     pub about: &'static str,
-    /// Its kind.
+    /// The kind of property, such as `always` or `eventually`.
     pub claim: Property,
-    /// Makes one, from the text in parentheses if there was one.
+    /// Constructs the check from its optional argument in parentheses.
     pub make: MakeCheck,
 }
 
-/// A file that was compiled in: (name without ending, text).
+/// A file that is compiled into the program: (name without extension, contents).
 pub type Builtin = (&'static str, &'static str);
 
-/// Everything that has a name.
+/// Everything that a scenario or a command can refer to by name.
 #[derive(Default)]
 pub struct Registry {
-    /// Systems under test.
+    /// The systems under test.
     pub nodes: Vec<Word<Boot>>,
-    /// Loads.
+    /// The client workloads.
     pub workloads: Vec<Word<Arc<dyn Workload>>>,
-    /// Causes.
+    /// The faults that can be injected.
     pub faults: Vec<Word<Arc<dyn Fault>>>,
-    /// Claims.
+    /// The checks that judge a run.
     pub checks: Vec<CheckWord>,
-    /// Scenarios that were compiled in.
+    /// The built-in scenarios.
     pub scenarios: Vec<Builtin>,
-    /// Studies that were compiled in.
+    /// The built-in studies.
     pub studies: Vec<Builtin>,
-    /// Profiles that were compiled in.
+    /// The built-in profiles.
     pub profiles: Vec<Builtin>,
-    /// Layouts of reports that were compiled in.
+    /// The built-in layouts of published reports.
     pub documents: Vec<Builtin>,
-    /// Pieces of node code whose price can be measured.
+    /// Pieces of node code whose CPU cost can be measured.
     pub calibrations: Vec<Calibration>,
-    /// What is measured: (name, meaning).
+    /// The metrics, as (name, description).
     pub measures: Vec<(&'static str, &'static str)>,
-    /// The folder that has `scenarios/`, `studies/` and `profiles/`, below the project's; empty: `sim`.
+    /// The directory that contains `scenarios/`, `studies/` and `profiles/`, relative to the
+    /// project root. Empty means `sim`.
     pub home: &'static str,
-    /// How the program is started from the project's folder; empty: `cargo wavetank`.
+    /// The command that starts the program from the project root. Empty means `cargo wavetank`.
     pub program: &'static str,
 }
 
 impl Registry {
-    /// The folder that has `scenarios/` and `profiles/`, below the project's.
+    /// The directory that contains `scenarios/` and `profiles/`, relative to the project root.
     pub fn home(&self) -> &'static str {
         if self.home.is_empty() { "sim" } else { self.home }
     }
 
-    /// How the program is started from the project's folder, as printed commands begin.
+    /// The command that starts the program from the project root. Printed commands begin with it.
     pub fn program(&self) -> &'static str {
         if self.program.is_empty() { "cargo wavetank" } else { self.program }
     }
 
-    /// Name and number of the report that is named by either. What has no number is known by its name.
+    /// Looks up a published report by name or number and returns (name, number). The name stands in
+    /// for a missing number, and an unknown `id` is returned as both.
     pub fn report<'a>(&'a self, word: &'a str) -> (&'a str, &'a str) {
         let number = |text: &'static str| {
             let mut lines = text.lines();
@@ -280,28 +286,28 @@ impl Registry {
         found.map_or((word, word), |(name, number)| (name, number.unwrap_or(name)))
     }
 
-    /// The node of that word.
+    /// Looks up a node by name.
     pub fn node(&self, word: &str) -> Option<&Word<Boot>> {
         self.nodes.iter().find(|w| w.word == word)
     }
 
-    /// Every event that a trigger can wait for.
+    /// Returns the name of every event that a trigger can wait for.
     pub fn event_words(&self) -> Vec<&'static str> {
         let nodes = self.nodes.iter().flat_map(|n| n.events.concat());
         nodes.chain(simulator_events()).collect()
     }
 
-    /// The workload of that word.
+    /// Looks up a workload by name.
     pub fn workload(&self, word: &str) -> Option<&Word<Arc<dyn Workload>>> {
         self.workloads.iter().find(|w| w.word == word)
     }
 
-    /// The fault of that word.
+    /// Looks up a fault by name.
     pub fn fault(&self, word: &str) -> Option<&Word<Arc<dyn Fault>>> {
         self.faults.iter().find(|w| w.word == word)
     }
 
-    /// The check of that word.
+    /// Looks up a check by name.
     pub fn check(&self, word: &str) -> Option<&CheckWord> {
         self.checks.iter().find(|w| w.word == word)
     }

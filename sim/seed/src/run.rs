@@ -1,9 +1,12 @@
-//! One run: a scenario and a seed become an outcome.
+//! Runs one scenario with one seed and returns its outcome.
 //!
-//! Each run has a fresh thread, because the hash keys of the standard library and tokio's random state live
-//! in threads. On it the madsim runtime comes first (it seeds the hash keys) and the tokio shell second (it
-//! seeds `select!` and `watch`); nothing else touches a HashMap there. No state survives a run: `verify`
-//! runs the same seed again in other surroundings and compares digests and hash canaries.
+//! Each run gets a fresh thread, because the standard library's hash keys and tokio's random state
+//! are thread-local. The thread first creates the madsim runtime, which seeds the hash keys, and
+//! then an idle tokio runtime, which seeds `select!` and `watch`. Nothing else on that thread
+//! touches a `HashMap`.
+//!
+//! No state survives a run. `verify` checks this by running the same seed in a different
+//! environment and comparing the digests and hash canaries.
 
 mod build;
 mod ledger;
@@ -36,12 +39,13 @@ use crate::unsupported;
 pub use measures::{TAX_MAX_PPM, TAX_WARN_PPM, show, tax};
 pub use options::Options;
 
-/// How the error begins if the simulator itself is at fault.
+/// The prefix of the error for a bug in the simulator itself.
 pub const PANICKED: &str = "the simulator itself panicked";
-/// How the error begins if the system has no thread left.
-pub const NO_THREAD: &str = "no thread for the run";
+/// The prefix of the error when the OS cannot create the run's thread.
+pub const NO_THREAD: &str = "cannot start a thread for the run";
 
-/// Runs a scenario under a seed. An error is one of the input, not of the run.
+/// Runs a scenario with one seed. A failing run is still `Ok`. `Err` means that the input is
+/// invalid or that the simulator itself failed.
 pub fn run(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
@@ -50,7 +54,7 @@ pub fn run(
     run_before(scenario, registry, options, Audience::default())
 }
 
-/// The same run before an audience, which changes nothing in it.
+/// Like [`run`], with observers attached. They do not affect the run.
 pub fn run_before(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
@@ -60,10 +64,8 @@ pub fn run_before(
     examine(scenario, registry, options, audience).map(|examined| examined.outcome)
 }
 
-/// Like [`run_before`], and also returns the evidence for the verdict.
-///
-/// If no client succeeded, the seed is run a second time without faults. That tells a mistake in the setup,
-/// which is `vacuous`, from a system that the faults broke.
+/// If no client succeeded, the seed is run again without faults. This distinguishes a mistake in
+/// the setup, which is `vacuous`, from a system that the faults broke.
 pub fn examine(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
@@ -114,10 +116,12 @@ fn run_once(
         plan.drawn.extend(Plan::draw(&scenario.faults, &scenario.swarm, &draws).drawn);
     }
     for word in &options.plants {
-        let node = registry.node(&scenario.cluster.node.0).expect("resolved");
+        let node = registry
+            .node(&scenario.cluster.node.0)
+            .expect("the node was validated with the scenario");
         if !node.plants.iter().any(|(p, _)| p == word) {
-            let unknown = unknown("plant", word, node.plants.iter().map(|p| p.0));
-            return Err(format!("node `{}` has {unknown}", node.word));
+            let unknown = unknown("injected bug", word, node.plants.iter().map(|p| p.0));
+            return Err(format!("node `{}`: {unknown}", node.word));
         }
     }
     let watches = watches(scenario, registry, &options.mute)?;
@@ -145,7 +149,7 @@ fn watches(
     for word in mute {
         if registry.check(word).is_none() {
             let hint = near(word, registry.checks.iter().map(|c| c.word));
-            return Err(format!("no check `{word}` to mute{hint}"));
+            return Err(format!("cannot mute unknown check `{word}`{hint}"));
         }
     }
     let expected = |word: &str| {
@@ -157,7 +161,7 @@ fn watches(
     let all = named.chain(measures.map(|c| (c.word, None, c.word)));
     let settings = scenario.check_settings();
     let watch = |(word, argument, text): (&str, Option<&str>, &str)| {
-        let known = registry.check(word).expect("resolved");
+        let known = registry.check(word).expect("the check was validated with the scenario");
         let mut check = (known.make)(argument)?;
         check.configure(&settings)?;
         Ok(Watch::new((text.to_string(), word.to_string()), known.claim, expected(word), check))
@@ -192,7 +196,8 @@ fn setup(
             loads.push((load.clone(), first));
         }
     }
-    let node = registry.node(&scenario.cluster.node.0).expect("resolved");
+    let node =
+        registry.node(&scenario.cluster.node.0).expect("the node was validated with the scenario");
     let mut config = scenario.config.clone();
     config.extend(scenario.drawn_config(&Draws::new(options.seed)));
     Ok(Setup {
@@ -218,17 +223,19 @@ fn setup(
     })
 }
 
-/// The longest that the load lasts under this seed: `duration`, lengthened by `duration_jitter`.
+/// Returns the maximum duration of the load phase for this seed: `duration`, lengthened by
+/// `duration_jitter`.
 fn load_ns(scenario: &Scenario, seed: u64) -> Time {
     let duration_ns = nanos(scenario.head.duration);
     let most_ns = duration_ns / 1_000_000 * u64::from(scenario.duration_jitter().0);
     duration_ns + Draws::new(seed).stream("duration jitter", 0, 0).between(0, most_ns)
 }
 
-/// The claim of the scenario for which there is a blackout. Muting it does not change what happens.
+/// Returns the first check of the scenario that needs the final fault and the read-back phase, if
+/// any. Muting the check does not remove those phases.
 fn reads_back(scenario: &Scenario, registry: &Registry) -> Result<Option<String>, String> {
     for named in &scenario.checks {
-        let known = registry.check(&named.word).expect("resolved");
+        let known = registry.check(&named.word).expect("the check was validated with the scenario");
         if (known.make)(named.argument.as_deref())?.reads_back() {
             return Ok(Some(named.word.clone()));
         }
@@ -241,7 +248,7 @@ fn make_fault(
     kind: &str,
     params: &crate::registry::Params,
 ) -> Result<Arc<dyn crate::fault::Fault>, String> {
-    let word = registry.fault(kind).ok_or_else(|| format!("no fault `{kind}`"))?;
+    let word = registry.fault(kind).ok_or_else(|| format!("unknown fault `{kind}`"))?;
     word.make(params).map_err(|(key, why)| format!("{kind}.{key}: {why}"))
 }
 
@@ -254,7 +261,7 @@ fn on_thread(
     plan: Plan,
 ) -> Result<Examined, String> {
     if options.perturbed {
-        // Keys that are taken from the operating system before the runtime can seed them.
+        // Make the thread take its hash keys from the OS before the runtime can seed them.
         let _ = RandomState::new();
     }
     host::crc::remember();
@@ -274,11 +281,11 @@ fn on_thread(
             executor::run(&runtime, shared, Engine::new(shared, setup), seed);
         (world, history, report, (before, canary()))
     };
-    // Through the handle: a runtime's own block_on would never come back from a yield.
+    // Use the handle, because the runtime's own `block_on` would never resume after a yield.
     let (mut world, history, report, canary) =
         shell.handle().block_on(tokio_real::task::unconstrained(main));
     for body in world.env.scheduler.drain_bodies() {
-        // The run is over for the node's Drop too, and it may panic as it likes.
+        // The run is over, so a panic in a node's `Drop` is ignored.
         let _ = contained(|| drop(body));
     }
     if let Some(why) = report.misfit {
@@ -291,12 +298,13 @@ fn on_thread(
     verdict::judge(scenario, options, plan, (world, history, report), canary)
 }
 
-/// What hash order this thread would give: a pure function of seed and of how many maps there were.
+/// Returns a fingerprint of this thread's hash keys. It depends only on the seed and on the number
+/// of maps created so far.
 fn canary() -> u64 {
     RandomState::new().hash_one(0u64)
 }
 
-/// A long-lived registry, as runs on many threads want it.
+/// Leaks a registry to get the `'static` reference that runs on several threads need.
 pub fn leak(registry: Registry) -> &'static Registry {
     Box::leak(Box::new(registry))
 }

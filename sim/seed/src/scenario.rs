@@ -1,6 +1,7 @@
-//! A scenario: one sentence `cause_verb_effect` as a file. Reading it resolves every word against the
-//! registry and every value against its allowed range, and remembers where each value came from.
-//! All problems of a file are reported at once, each with its place.
+//! Scenarios. A scenario is a file that describes one experiment and is named `cause_verb_effect`.
+//! Reading it resolves every name against the registry, checks every value against its allowed
+//! range, and records where each value came from. All errors in a file are reported together, each
+//! with its location.
 
 mod incident;
 pub mod keys;
@@ -36,89 +37,91 @@ use crate::registry::{Boot, Params, Registry, near, unknown};
 use crate::workload::Workload;
 
 host::settings! {
-    /// The head of a scenario.
+    /// The top-level keys of a scenario.
     pub struct Head {
-        /// One line.
+        /// A one-line summary of the scenario.
         title: Text = "";
-        /// What happens and why it matters.
+        /// A description of what happens in the scenario and why it matters.
         about: Text = "";
-        /// Another scenario, from which all is taken that this one does not say: but for what that one is
-        /// about (`title`, `about`, `varies`, `[shows]`, `[[claim]]`). A `[[workload]]` or `[[fault]]`
-        /// without `kind` changes the one in its place there; `fault = []` leaves out all.
+        /// A base scenario, from which this one inherits every key that it does not set, except
+        /// `title`, `about`, `varies`, `[shows]` and `[[claim]]`. A `[[workload]]` or `[[fault]]`
+        /// without `kind` modifies the inherited entry at the same position. `fault = []` removes
+        /// all inherited faults.
         like: Text = "";
-        /// The machine: a file of sim/profiles.
+        /// The hardware profile: the name of a file in sim/profiles.
         profile: Text = "";
-        /// The load ends when it is done, or at this time.
+        /// The maximum length of the load phase. It ends sooner if the workloads finish.
         duration: Duration = "60s", "1ms..24h";
-        /// After everything is healed, clients go on for so long, or until they are done.
+        /// How long clients keep running after all faults are healed, unless they finish sooner.
         recovery: Duration = "0ns", "0ns..24h";
-        /// After everything is healed, and the load has ended, what must come about has so long to do so.
+        /// The time allowed for the `eventually` checks to pass, after all faults are healed and
+        /// the clients have stopped.
         settle: Duration = "10s", "1ms..24h";
-        /// From the start to the load.
+        /// The time from the start of the run to the start of the load phase.
         boot: Duration = "1s", "0ns..1h";
-        /// The machine is a model of one that is so many times as large: its bandwidths, caches and disks are
-        /// so much smaller, and work on each byte takes so many times as long. With `[full]`, what the load
-        /// and the nodes have then at `--set scale=1`.
+        /// Runs a scaled-down model of a larger system: the profile's bandwidths, caches and disk
+        /// sizes are divided by this factor, and its per-byte CPU costs are multiplied by it.
+        /// `[full]` holds the workload and node settings that apply with `--set scale=1`.
         scale: u64 = "1", "1..1000";
     }
 
-    /// The system under test.
+    /// The `[cluster]` table: the system under test.
     pub struct Cluster {
-        /// The node's word.
+        /// The name of the node (the system under test) to run.
         node: Text = "";
-        /// How many hosts run it.
+        /// The number of hosts that run the node.
         hosts: u64 = "5", "1..64";
     }
 
-    /// What `[check]` may say besides its lists.
+    /// The keys of `[check]` other than its lists of checks.
     pub struct CheckHead {
         /// A run with fewer acknowledged operations is vacuous.
         min_acks: u64 = "1", "0..1000000000";
     }
 
-    /// What `[shows]` may say besides its symptoms.
+    /// The keys of `[shows]` other than `symptoms`.
     pub struct ShowsHead {
-        /// The scenario in which the symptoms are gone.
+        /// The scenario with the fix, in which the symptoms must not occur.
         cure: Text = "";
-        /// A sweep shows the illness when this share of its seeds does.
+        /// The percentage of a sweep's seeds that must show the symptoms.
         share: Ratio = "100%";
-        /// Its place among the storms of the tour; 0: it has none.
+        /// The scenario's position in the `tour` command. 0 means that it is not in the tour.
         tour: u64 = "0", "0..99";
     }
 
-    /// How much a CI job sweeps.
+    /// The `[ci]` table: the size of the scenario's sweep in CI.
     pub struct Budget {
-        /// Seeds, counted from 0.
+        /// The number of seeds to run, starting at seed 0.
         seeds: u64 = "20", "1..1000000";
-        /// Seconds after which no new seed begins.
+        /// The time budget in seconds. No new seed starts after it.
         seconds: u64 = "60", "1..3600";
     }
 
-    /// Bounds after which a run is given up.
+    /// The `[limits]` table: resource limits beyond which a run is aborted.
     pub struct Limits {
-        /// Bytes that the run may hold: file contents, queues, history.
+        /// The maximum memory that a run may use for file contents, queues and history.
         memory: Size = "16GiB", "1MiB..1024GiB";
-        /// Polls that the run may take.
+        /// The maximum number of task polls in a run.
         polls: u64 = "200000000", "1000..100000000000";
     }
 }
 
-/// The table of what a scenario has at full scale.
+/// The name of the table that holds a scenario's full-scale settings.
 pub const FULL: &str = "full";
 
-/// How a symptom compares.
+/// The comparison operator of a symptom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compare {
-    /// At least.
+    /// The metric is at least the value (`>=`).
     AtLeast,
-    /// At most.
+    /// The metric is at most the value (`<=`).
     AtMost,
-    /// Exactly.
+    /// The metric equals the value (`==`).
     Equal,
 }
 
 impl Compare {
-    /// `NAME >= VALUE` in its parts.
+    /// Splits a comparison such as `NAME >= VALUE` into name, operator and value.
     pub fn split(text: &str) -> Option<(&str, Compare, &str)> {
         let signs = [(">=", Compare::AtLeast), ("<=", Compare::AtMost), ("==", Compare::Equal)];
         signs.into_iter().find_map(|(sign, compare)| {
@@ -128,26 +131,26 @@ impl Compare {
     }
 }
 
-/// What a run must show.
+/// An effect that a run is expected to show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Symptom {
-    /// A measure compared to a value.
+    /// A comparison of a metric with a value.
     Measured {
-        /// The measure's name.
+        /// The name of the metric.
         name: String,
-        /// How.
+        /// The comparison operator.
         compare: Compare,
         /// The value as written.
         value: String,
     },
-    /// That check is expected to fail.
+    /// The named check is expected to fail.
     Violates(String),
 }
 
 impl Symptom {
     fn parse(text: &str) -> Result<Symptom, String> {
         if let Some(rest) = text.strip_prefix("violates(") {
-            let check = rest.strip_suffix(')').ok_or("a parenthesis is missing")?;
+            let check = rest.strip_suffix(')').ok_or("missing `)`; write \"violates(CHECK)\"")?;
             return Ok(Symptom::Violates(check.trim().to_string()));
         }
         let Some((name, compare, value)) = Compare::split(text) else {
@@ -160,10 +163,12 @@ impl Symptom {
         Ok(Symptom::Measured { name: name.to_string(), compare, value: value.to_string() })
     }
 
-    /// Whether a measure bears the symptom out; an error if units do not fit.
+    /// Returns whether the metric satisfies the comparison, or an error if `value` has the wrong
+    /// unit.
     pub fn holds(compare: Compare, value: &str, measure: &Measure) -> Result<bool, String> {
-        let wanted = quantity(value, measure.unit)
-            .ok_or_else(|| format!("`{value}` is no value in {}", measure.unit.word()))?;
+        let wanted = quantity(value, measure.unit).ok_or_else(|| {
+            format!("`{value}` does not match the metric's unit ({})", measure.unit.word())
+        })?;
         Ok(match compare {
             Compare::AtLeast => measure.value >= wanted,
             Compare::AtMost => measure.value <= wanted,
@@ -172,74 +177,76 @@ impl Symptom {
     }
 }
 
-/// What the scenario exists to show.
+/// The `[shows]` table: the failure that a scenario is meant to reproduce.
 #[derive(Clone, Debug)]
 pub struct Shows {
-    /// All of them must be there.
+    /// The symptoms, as written and parsed. A run must show all of them.
     pub symptoms: Vec<(String, Symptom)>,
-    /// The scenario without the illness.
+    /// The name of the scenario with the fix.
     pub cure: Option<String>,
-    /// The share of seeds that must show it.
+    /// The fraction of a sweep's seeds that must show the symptoms.
     pub share: Ratio,
-    /// Its place among the storms of the tour; 0: none.
+    /// The scenario's position in the `tour` command, or 0 if it is not in the tour.
     pub tour: u64,
 }
 
-/// A scenario, ready to run.
+/// A parsed and validated scenario.
 #[derive(Clone)]
 pub struct Scenario {
-    /// The file's name without ending.
+    /// The file name without its extension.
     pub name: String,
-    /// Head.
+    /// The top-level keys.
     pub head: Head,
-    /// Machine.
+    /// The hardware profile.
     pub profile: Profile,
-    /// System under test.
+    /// The system under test.
     pub cluster: Cluster,
     /// The node's configuration as written.
     pub config: Params,
-    /// Configuration keys of which each seed draws one value.
+    /// The node settings in `[cluster.draw]`, with the values from which each seed picks one.
     pub choices: BTreeMap<String, Vec<String>>,
-    /// Loads.
+    /// The client workloads.
     pub workloads: Vec<Arc<dyn Workload>>,
-    /// Whether its runs are only the same on the same day.
+    /// Whether its events contain wall-clock time, so that runs are identical only on the same
+    /// simulated date.
     pub dated: bool,
-    /// Faults.
+    /// The `[[fault]]` entries.
     pub faults: Vec<FaultSpec>,
-    /// What their draws share.
+    /// The `[swarm]` settings, which apply to all faults.
     pub swarm: Swarm,
-    /// Checks by kind of claim.
+    /// The checks, in the order `always`, `eventually`, `sometimes`.
     pub checks: Vec<CheckUse>,
-    /// Vacuous below this many acknowledgements.
+    /// A run with fewer acknowledged operations is vacuous.
     pub min_acks: u64,
-    /// What it shows.
+    /// The failure that the scenario is meant to reproduce, if any.
     pub shows: Option<Shows>,
-    /// Measures to print first.
+    /// The metrics to print first.
     pub columns: Vec<String>,
-    /// Whose disks may be harmed for good.
+    /// The `[tolerates]` limits on how many hosts may be corrupted permanently.
     pub atlas: Tolerance,
-    /// CI's budget.
+    /// The size of the scenario's sweep in CI.
     pub ci: Budget,
-    /// Bounds.
+    /// The resource limits of a run.
     pub limits: Limits,
-    /// Rows of reports that it stands for.
+    /// The claims of published reports that the scenario reproduces.
     pub claims: Claims,
-    /// Every value in force and its origin.
+    /// The effective value of every key, and where it was set.
     pub effective: Vec<Effective>,
 }
 
 impl Scenario {
-    /// How its checks are configured.
+    /// Returns the settings that configure the checks.
     pub fn check_settings(&self) -> CheckSettings {
         settings::check_settings(&self.effective)
     }
 
-    /// The share by which a seed may lengthen the load.
+    /// The maximum fraction by which a seed may lengthen the load phase.
     pub(crate) fn duration_jitter(&self) -> host::unit::Ratio {
         settings::duration_jitter(&self.effective)
     }
 
-    /// Resolves a document that holds the scenario's keys and, below `profile`, the machine's.
+    /// Parses and validates a document that has the scenario's keys and, under `profile`, the
+    /// profile's keys.
     pub fn read(name: &str, doc: &Doc, registry: &Registry) -> Result<Scenario, Vec<Problem>> {
         let doc = &storm::renamed(doc);
         let mut reader = Reader::new(doc);
@@ -258,7 +265,7 @@ impl Scenario {
         }
         profile.shrink(head.scale);
         r.accept_below(FULL);
-        // What it stands for is in the document already.
+        // The `program` shorthand has already been expanded in the document.
         r.many("cluster", "program");
         let cluster: Cluster = r.settings("cluster", "");
         let (config, choices) = read_config(r, registry, &cluster);
@@ -266,7 +273,10 @@ impl Scenario {
         let dated = told || registry.node(&cluster.node.0).is_some_and(|node| node.dated);
         let swarm = storm::swarm(r);
         if doc.has_table("fault") {
-            r.problem("fault", "there may be several faults: write [[fault]]");
+            r.problem(
+                "fault",
+                "write [[fault]] instead of [fault]: a scenario has a list of faults",
+            );
         }
         let faults = read_faults(r, registry, (&cluster, &config), &swarm);
         let checks = promised::checks(r, registry, &cluster.node.0);
@@ -310,7 +320,7 @@ impl Scenario {
         })
     }
 
-    /// The choices of this seed among `[cluster.draw]`.
+    /// Returns the values that this seed picks from `[cluster.draw]`.
     pub fn drawn_config(&self, draws: &Draws) -> Params {
         let pick = |(key, values): (&String, &Vec<String>)| {
             let mut rng = draws.stream(&format!("config {key}"), 0, 0);
@@ -319,9 +329,10 @@ impl Scenario {
         self.choices.iter().map(pick).collect()
     }
 
-    /// The node as this seed configures it.
+    /// Returns the function that boots the node with this seed's configuration.
     pub fn boot(&self, registry: &Registry, draws: &Draws) -> Result<Boot, String> {
-        let word = registry.node(&self.cluster.node.0).expect("the node was resolved");
+        let word =
+            registry.node(&self.cluster.node.0).expect("the node was validated with the scenario");
         let mut config = self.config.clone();
         config.extend(self.drawn_config(draws));
         word.make(&config).map_err(|(key, why)| format!("cluster.config.{key}: {why}"))
@@ -354,7 +365,10 @@ fn read_config(
         let values = match item.value {
             Value::Many(values) if !values.is_empty() => values,
             _ => {
-                r.problem(&key, "a list of values to draw from is wanted here");
+                r.problem(
+                    &key,
+                    "expected a non-empty list of values, from which each seed picks one",
+                );
                 continue;
             }
         };
@@ -366,7 +380,7 @@ fn read_config(
         r.effective.push(Effective { key, value: values.join(" | "), origin: item.place });
         choices.insert(field.name.to_string(), values);
     }
-    // What the command line sets is set for every seed.
+    // A value given with `--set` applies to every seed, overriding `[cluster.draw]`.
     let by_hand = |key: &str| {
         let item = r.doc.get(&format!("cluster.config.{key}"));
         item.is_some_and(|i| i.place == "--set")
@@ -381,7 +395,7 @@ fn read_config(
     (config, choices)
 }
 
-/// The faults; settings that one of them changes must be such that the node takes them.
+/// Reads the faults, and checks that the node accepts any settings that they change.
 fn read_faults(
     r: &mut Reader<'_>,
     registry: &Registry,
@@ -415,7 +429,10 @@ fn read_shows(r: &mut Reader<'_>, registry: &Registry, listed: &[CheckUse]) -> O
         match Symptom::parse(&text) {
             Ok(Symptom::Violates(check)) if !listed.iter().any(|c| c.word == check) => {
                 let hint = near(&check, registry.checks.iter().map(|c| c.word));
-                r.problem("shows.symptoms", format!("`{check}` is not under [check]{hint}"));
+                r.problem(
+                    "shows.symptoms",
+                    format!("the check `{check}` is not listed in [check]{hint}"),
+                );
             }
             Ok(symptom) => symptoms.push((text, symptom)),
             Err(why) => r.problem("shows.symptoms", why),
@@ -423,7 +440,11 @@ fn read_shows(r: &mut Reader<'_>, registry: &Registry, listed: &[CheckUse]) -> O
     }
     if symptoms.is_empty() {
         if none && r.doc.has_table("shows") {
-            r.problem("shows", "what it shows is missing: `symptoms = [..]`");
+            r.problem(
+                "shows",
+                "missing key `symptoms`; list the expected symptoms, such as `symptoms = \
+                 [\"elections >= 1\"]`",
+            );
         }
         return None;
     }

@@ -1,8 +1,11 @@
-//! What the tasks, backends and engine of a run share: the world and the history.
+//! The state shared by the tasks, backends and engine of a run: the world and the history.
 //!
-//! A run has a thread to itself, and both lie in that thread. Who needs one takes it out and puts it back,
-//! which costs no lock; to ask for what somebody else has out is a mistake of the simulator, and panics.
-//! Handles may outlive their run or be carried to another thread: they know its number, and find nothing.
+//! Each run has a dedicated thread, and both are stored in thread-locals. A borrower takes the
+//! value out and puts it back, so no lock is needed. Borrowing a value that is already borrowed is
+//! a simulator bug and panics.
+//!
+//! A handle may outlive its run or move to another thread. It carries the run's id, so it can
+//! detect that its run is not there.
 
 use std::cell::Cell;
 use std::marker::PhantomData;
@@ -20,26 +23,26 @@ use madsim::time::TimeHandle;
 use crate::history::History;
 use crate::world::World;
 
-/// Where a part lies. The thread's end does not drop it: after a panic of the simulator no node's `Drop`
-/// is to run.
+/// Thread-local storage for the world or the history. It is not dropped at thread exit, because no
+/// node's `Drop` may run after a panic of the simulator.
 type Place<T> = Cell<ManuallyDrop<Option<Box<T>>>>;
 
 thread_local! {
-    /// The number of the run on this thread; 0 before and after it.
+    /// The id of the run on this thread, or 0 before and after the run.
     static RUN: Cell<u64> = const { Cell::new(0) };
     static WORLD: Place<World> = const { Cell::new(ManuallyDrop::new(None)) };
     static HISTORY: Place<History> = const { Cell::new(ManuallyDrop::new(None)) };
 }
 
-/// World and history of one run, as backends, tasks and engine share them.
+/// A handle to the world and history of one run, used by its backends, tasks and engine.
 #[derive(Clone, Copy)]
 pub struct Shared {
-    /// Tells the runs of a process apart, and is never seen in one.
+    /// The run's id, unique within the process. Simulated code never sees it.
     run: u64,
 }
 
 impl Shared {
-    /// Of a run that has not begun.
+    /// Creates the handle for a run that has not started.
     pub(crate) fn empty() -> Shared {
         static RUNS: AtomicU64 = AtomicU64::new(1);
         Shared { run: RUNS.fetch_add(1, Ordering::Relaxed) }
@@ -51,7 +54,7 @@ impl Shared {
         HISTORY.set(ManuallyDrop::new(Some(Box::new(history))));
     }
 
-    /// Ends the run.
+    /// Ends the run and returns its world and history.
     pub(crate) fn take(self) -> (World, History) {
         let world = self.world().part.take();
         let history = self.history().part.take();
@@ -59,7 +62,7 @@ impl Shared {
         (*world.expect("installed"), *history.expect("installed"))
     }
 
-    /// Whether the run goes on, and on this thread.
+    /// Whether the run is in progress on this thread.
     #[inline]
     pub(crate) fn is_here(self) -> bool {
         RUN.get() == self.run
@@ -76,7 +79,7 @@ impl Shared {
         Lent::new()
     }
 
-    /// The world, unless the run has ended.
+    /// Borrows the world, or returns `None` if the run has ended.
     #[inline]
     pub(crate) fn world_if_any(self) -> Option<Lent<World>> {
         let mut world: Lent<World> = self.is_here().then(Lent::new)?;
@@ -84,7 +87,7 @@ impl Shared {
         Some(world)
     }
 
-    /// Records an event.
+    /// Records an event, and schedules the faults that it triggers.
     pub(crate) fn emit(self, world: &mut World, host: usize, event: &dyn Event) {
         let mut history = self.history();
         history.record(world, host, event);
@@ -100,7 +103,7 @@ impl Shared {
     }
 }
 
-/// World or history.
+/// A piece of thread-local run state: the world or the history.
 pub(crate) trait Part: Sized + 'static {
     const PLACE: LocalKey<Place<Self>>;
 }
@@ -113,7 +116,7 @@ impl Part for History {
     const PLACE: LocalKey<Place<History>> = HISTORY;
 }
 
-/// A part of the run, until this is dropped. It stays on its thread.
+/// An exclusive borrow of the world or the history, returned to its slot on drop. It is not `Send`.
 pub(crate) struct Lent<T: Part> {
     part: Option<Box<T>>,
     here: PhantomData<*const ()>,
@@ -123,7 +126,7 @@ impl<T: Part> Lent<T> {
     #[inline]
     fn new() -> Lent<T> {
         let part = ManuallyDrop::into_inner(const { &T::PLACE }.take());
-        assert!(part.is_some(), "a part of the run is asked for while it is lent");
+        assert!(part.is_some(), "the world or the history is already borrowed");
         Lent { part, here: PhantomData }
     }
 }
@@ -139,20 +142,20 @@ impl<T: Part> std::ops::Deref for Lent<T> {
     type Target = T;
     #[inline]
     fn deref(&self) -> &T {
-        self.part.as_ref().expect("there until dropped")
+        self.part.as_ref().expect("the guard holds the state until it is dropped")
     }
 }
 
 impl<T: Part> std::ops::DerefMut for Lent<T> {
     #[inline]
     fn deref_mut(&mut self) -> &mut T {
-        self.part.as_mut().expect("there until dropped")
+        self.part.as_mut().expect("the guard holds the state until it is dropped")
     }
 }
 
-/// The one plugin of madsim, by which code in a run finds that run.
+/// The simulator's only madsim plugin. Code inside a run uses it to find the run's shared state.
 pub struct Plugin {
-    /// World and history.
+    /// The handle to the run's world and history.
     pub shared: Arc<Shared>,
 }
 

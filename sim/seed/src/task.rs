@@ -1,8 +1,8 @@
-//! A task's turn.
+//! Spawns and polls the tasks of simulated hosts.
 //!
-//! It asks the world whether the task may run (boot alive, not paused, thread free), counts the poll,
-//! contains a panic as the end of that node's boot, and drops the future when the boot ends. The world keeps
-//! the future between turns, so a paused host can be crashed; nothing is dropped while the world is lent.
+//! A task is polled only if its process is alive and not paused and its thread is free. A panic
+//! kills the node's process, whose futures are then dropped. The world owns each future between
+//! polls, so a paused host can be crashed. Nothing is dropped while the world is borrowed.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
@@ -14,10 +14,10 @@ use crate::ready::Runner;
 use crate::shared::Shared;
 use crate::world::{Body, EngineEvent, Env, Tap, World};
 
-/// A task that is polled more often than this within a virtual second wakes itself.
+/// A task polled more often than this within one virtual second is considered livelocked.
 const LIVELOCK_POLLS: u64 = 1_000_000;
 
-/// Wakes a task for as long as its run goes on.
+/// Wakes a task, unless its run has ended.
 struct TaskWaker {
     shared: Shared,
     runner: Runner,
@@ -35,7 +35,7 @@ impl Wake for TaskWaker {
     }
 }
 
-/// Starts a task of a host.
+/// Spawns a task on a host and returns its id.
 pub(crate) fn spawn(
     shared: Shared,
     world: &mut World,
@@ -73,7 +73,7 @@ fn count_poll(env: &mut Env, id: u64) -> bool {
     false
 }
 
-/// Gives a task its turn. Whether that was its last.
+/// Polls a task once, if it may run. Returns whether the task has finished.
 #[inline(always)]
 pub(crate) fn turn(shared: Shared, id: u64) -> bool {
     let mut world = shared.world();

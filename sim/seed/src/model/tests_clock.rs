@@ -1,6 +1,6 @@
-//! Properties of a host's clocks: the monotonic one goes on under every change of drift, an alarm
-//! reckoned by its inverse rings at the first nanosecond that is late enough, and a step of the
-//! wall clock is seen by nobody else.
+//! Property tests of a host's clocks. The monotonic clock never goes backwards when the drift
+//! changes, a timer computed with `true_time` fires at exactly the first nanosecond at or after its
+//! deadline, and a wall clock step does not affect the monotonic clock.
 
 use host::Mono;
 use proptest::prelude::*;
@@ -13,7 +13,7 @@ fn drifts() -> impl Strategy<Value = Vec<(u64, i64)>> {
 
 proptest! {
     #[test]
-    fn the_monotonic_clock_never_goes_back(
+    fn monotonic_clock_never_goes_backwards(
         origin in 0u64..1 << 60, drifts in drifts(),
         looks in prop::collection::vec(0u64..5_000, 0..5),
     ) {
@@ -36,7 +36,7 @@ proptest! {
     }
 
     #[test]
-    fn an_alarm_is_never_early_and_never_a_nanosecond_late(
+    fn timer_fires_exactly_at_its_deadline(
         origin in 0u64..1 << 60, drifts in drifts(), ahead in 0u64..1 << 40,
     ) {
         let mut clock = HostClock::new(origin, 0, 0);
@@ -54,7 +54,7 @@ proptest! {
     }
 
     #[test]
-    fn a_clock_that_was_stopped_lacks_the_time_and_goes_on_from_where_it_stood(
+    fn stopped_clock_resumes_from_the_value_it_stopped_at(
         origin in 0u64..1 << 60, ppm in -900_000i64..900_000, before in 0u64..1 << 40,
         stands in 0u64..1 << 40, after in 0u64..1 << 40, ahead in 1u64..1 << 40,
     ) {
@@ -75,7 +75,7 @@ proptest! {
     }
 
     #[test]
-    fn sleep_counts_on_the_clocks_and_not_for_timers(
+    fn suspend_advances_the_clocks_but_not_timers(
         ppm in -900_000i64..900_000, before in 0u64..1 << 40, sleeps in 0u64..1 << 40,
         after in 0u64..1 << 40,
     ) {
@@ -92,7 +92,7 @@ proptest! {
     }
 
     #[test]
-    fn changing_the_drift_to_what_it_is_changes_nothing(
+    fn setting_the_same_drift_again_has_no_effect(
         ppm in -900_000i64..900_000, times in prop::collection::vec(0u64..1_000_000, 1..50),
     ) {
         let mut often = HostClock::new(5, 0, 0);
@@ -107,7 +107,7 @@ proptest! {
     }
 
     #[test]
-    fn only_the_wall_clock_steps(
+    fn wall_clock_step_does_not_affect_monotonic_clock(
         at in 0u64..1 << 50, step in -(1i64 << 40)..1 << 40, offset in -999i64..999,
     ) {
         let mut clock = HostClock::new(1 << 33, 1 << 60, offset);

@@ -1,5 +1,6 @@
-//! What damage does to files: it stays hidden until its time, hits what it says and nothing else, is mended
-//! by a rewrite, and what syncs that lied or failed have promised is told apart from what is durable.
+//! Tests of file corruption. It stays hidden until the configured moment, affects only its own
+//! range, and is repaired by overwriting that range. Data acknowledged by a lying or failed fsync
+//! is tracked separately from durable data.
 
 use host::OpenMode;
 use host::unit::Size;
@@ -12,7 +13,7 @@ fn cause(shows: Shows, counts: Counts) -> Cause {
     Cause { line: 3, shows, counts }
 }
 
-/// A disk with one durable file of these bytes.
+/// Returns a disk with one durable file, `f`, that contains `bytes`.
 fn disk(bytes: &[u8]) -> (Files, u64) {
     let mut files = Files::new(Size(1 << 20));
     let file = files.open("f", OpenMode::Fresh).unwrap();
@@ -28,7 +29,7 @@ fn all(files: &Files, file: u64) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn rot_shows_in_its_time_and_there_only(
+    fn bit_rot_appears_at_the_configured_moment_and_only_in_its_range(
         at in 0u64..4_000, len in 1u64..600, seed in any::<u64>(), when in 0usize..3,
     ) {
         let (mut files, file) = disk(&[7; 5_000]);
@@ -44,7 +45,7 @@ proptest! {
             let wrong: Vec<u64> = (0..5_000).filter(|i| bytes[*i as usize] != 7).collect();
             prop_assert_eq!(wrong.is_empty(), step < when, "{:?} at {:?}", shows, moment);
             prop_assert!(wrong.iter().all(|i| *i >= at && *i < at + len));
-            prop_assert_eq!(files.durable_len("f"), 5_000, "nobody was told");
+            prop_assert_eq!(files.durable_len("f"), 5_000, "bit rot must not change the durable length");
             let toll = files.take_toll();
             prop_assert_eq!(toll.damaged, step == when);
             prop_assert_eq!(toll.lines.len(), usize::from(step == when));
@@ -52,7 +53,7 @@ proptest! {
     }
 
     #[test]
-    fn a_rewrite_mends(
+    fn overwriting_repairs_corruption(
         at in 0u64..3_000, len in 1u64..900, from in 0u64..3_000, count in 1u64..900,
         unreadable in any::<bool>(),
     ) {
@@ -79,7 +80,7 @@ proptest! {
     }
 
     #[test]
-    fn a_lost_write_leaves_what_was_there(
+    fn lost_write_leaves_the_old_contents(
         writes in prop::collection::vec((0u64..2_000, 1u64..700), 1..6), lost in 0usize..6,
     ) {
         let (mut files, file) = disk(&[1; 1_000]);
@@ -103,7 +104,7 @@ proptest! {
     }
 
     #[test]
-    fn tearing_leaves_each_sector_there_missing_or_garbage(
+    fn torn_write_leaves_each_sector_intact_missing_or_garbage(
         synced in 0u64..2_000, lens in prop::collection::vec(1u64..1_500, 1..5),
         fates in prop::collection::vec(0u8..3, 20), kept in any::<u64>(),
     ) {
@@ -132,21 +133,21 @@ proptest! {
     }
 }
 
-/// Bytes of missing sectors: holes, which take no room.
+/// Counts the bytes in missing sectors. They are holes and use no disk space.
 fn missing(bytes: &[u8], from: u64, fate: &impl Fn(u64) -> Sector) -> u64 {
     let is = |i: &u64| fate(i / 512) == Sector::Missing;
     (from..bytes.len() as u64).filter(is).count() as u64
 }
 
 #[test]
-fn a_sync_that_lied_is_believed_until_the_power_fails_or_an_honest_one_makes_it_true() {
+fn lying_fsync_loses_data_on_power_loss_unless_flushed_first() {
     for (comes_true, honest, left) in [(10, false, 1_500), (30, false, 1_000), (30, true, 1_600)] {
         let (mut files, file) = disk(&[1; 1_000]);
         files.append(file, vec![2; 500].into()).unwrap();
         files.sync_lies(files.sync_begin(file), comes_true);
         assert_eq!(files.durable_len("f"), 1_500);
         files.append(file, vec![3; 100].into()).unwrap();
-        assert_eq!(files.durable_len("f"), 1_500, "of what came later nobody said so");
+        assert_eq!(files.durable_len("f"), 1_500, "later writes are not covered by the fsync");
         if honest {
             files.sync_end(files.sync_begin(file));
         }
@@ -158,7 +159,7 @@ fn a_sync_that_lied_is_believed_until_the_power_fails_or_an_honest_one_makes_it_
 }
 
 #[test]
-fn a_folder_whose_sync_lied_loses_names() {
+fn lying_directory_fsync_loses_rename() {
     for truth in [false, true] {
         let (mut files, _) = disk(&[1; 10]);
         files.rename("f", "g").unwrap();
@@ -175,15 +176,22 @@ fn a_folder_whose_sync_lied_loses_names() {
 }
 
 #[test]
-fn after_a_failed_sync_the_next_one_lies_and_the_kernel_knows() {
+fn fsync_after_failed_fsync_does_not_make_earlier_writes_durable() {
     let (mut files, file) = disk(&[1; 1_000]);
     files.append(file, vec![2; 500].into()).unwrap();
     files.sync_failed(files.sync_begin(file), cause(Shows::PowerLoss, Counts::Told));
     files.append(file, vec![3; 100].into()).unwrap();
     files.sync_end(files.sync_begin(file));
-    assert_eq!(files.durable_len("f"), 1_000, "the next Ok is worth nothing for these");
-    assert!(all(&files, file)[1_000..1_500].iter().all(|b| *b == 2), "the cache has them");
-    // Whoever writes them anew is safe.
+    assert_eq!(
+        files.durable_len("f"),
+        1_000,
+        "a later successful fsync does not cover the failed bytes"
+    );
+    assert!(
+        all(&files, file)[1_000..1_500].iter().all(|b| *b == 2),
+        "the page cache still has the data"
+    );
+    // Writing the bytes again and calling fsync makes them durable.
     let mut rewritten = files.clone();
     rewritten.write_at(file, &[(1_000, vec![2; 500].into())]).unwrap();
     rewritten.sync_end(rewritten.sync_begin(file));
@@ -192,11 +200,11 @@ fn after_a_failed_sync_the_next_one_lies_and_the_kernel_knows() {
     let bytes = all(&files, file);
     assert!(bytes[1_000..1_500].iter().all(|b| *b == 0) && bytes[1_500..].iter().all(|b| *b == 3));
     let toll = files.take_toll();
-    assert_eq!(toll, Toll::default(), "the node was told");
+    assert_eq!(toll, Toll::default(), "a reported fsync error does not count as silent data loss");
 }
 
 #[test]
-fn a_failed_sync_may_revert_the_contents() {
+fn failed_fsync_may_revert_file_contents() {
     let (mut files, file) = disk(&[1; 1_000]);
     files.write_at(file, &[(500, vec![2; 1_000].into())]).unwrap();
     let mark = files.sync_begin(file);
@@ -210,11 +218,11 @@ fn a_failed_sync_may_revert_the_contents() {
 }
 
 #[test]
-fn the_end_of_a_log_is_spared_until_syncs_have_followed() {
+fn log_tail_is_exempt_from_corruption_until_later_fsyncs() {
     let (mut files, file) = disk(&[1; 1_000]);
     for n in 1..=4u64 {
         let sealed = if n < 4 { 0 } else { 1_000 };
-        assert_eq!(files.sound_len("f", true), sealed, "after {n} syncs");
+        assert_eq!(files.sound_len("f", true), sealed, "after {n} fsyncs");
         assert_eq!(files.sound_len("f", false), n * 1_000);
         if n < 4 {
             files.append(file, vec![1; 1_000].into()).unwrap();
@@ -227,27 +235,27 @@ fn the_end_of_a_log_is_spared_until_syncs_have_followed() {
 }
 
 #[test]
-fn a_copy_is_what_was_durable_and_numbers_go_on() {
+fn disk_copy_has_only_durable_data_and_file_numbers_are_not_reused() {
     let (mut files, file) = disk(&[1; 1_000]);
     files.append(file, vec![2; 500].into()).unwrap();
     let copy = files.copy();
-    assert_eq!(files.len(file), 1_500, "the copy takes nothing away");
+    assert_eq!(files.len(file), 1_500, "copying must not change the original");
     files.open("later", OpenMode::Fresh).unwrap();
     files.replace(copy);
     assert_eq!((files.list(""), files.len(file)), (vec!["f".to_string()], 1_000));
-    assert_eq!(files.open("new", OpenMode::Fresh).unwrap(), 3, "no number is used twice");
+    assert_eq!(files.open("new", OpenMode::Fresh).unwrap(), 3, "file numbers are not reused");
     files.wipe();
     assert_eq!((files.list(""), files.used(), files.bytes()), (vec![], 0, 0));
 }
 
 proptest! {
     #[test]
-    fn harm_is_met_until_what_mended_it_is_durable(
+    fn corruption_is_visible_until_its_repair_is_durable(
         at in 0u64..3_000, len in 1u64..900, from in 0u64..3_000, count in 1u64..900,
         cut in any::<bool>(), synced in any::<bool>(),
     ) {
         let (mut files, file) = disk(&[7; 5_000]);
-        prop_assert!(!files.meets_harm(file, 0, u64::MAX), "nothing has come out");
+        prop_assert!(!files.meets_harm(file, 0, u64::MAX), "the file is not corrupted yet");
         files.rot(file, (at, len), 5, cause(Shows::Now, Counts::Damaged));
         let to = if cut {
             files.truncate(file, from).unwrap();
@@ -273,7 +281,7 @@ proptest! {
 }
 
 #[test]
-fn bytes_that_a_node_was_told_of_are_no_harm_to_meet() {
+fn bytes_lost_by_a_reported_error_do_not_count_as_corruption() {
     for (counts, harm) in [(Counts::Told, false), (Counts::Forgot, true)] {
         let (mut files, file) = disk(&[7; 5_000]);
         files.rot(file, (100, 10), 5, cause(Shows::Now, counts));

@@ -1,6 +1,6 @@
-//! Properties of disk costs and of the page cache's sums: after any sequence of writes, syncs and
-//! write-backs the cache agrees with three numbers a file, kept naively, and `writeback_next` names
-//! the first moment at which `writeback_due` has something.
+//! Property tests of disk costs and page cache accounting. After any sequence of writes, fsyncs and
+//! write-backs, the cache matches a naive model with three numbers per file, and `writeback_next`
+//! returns the first time at which `writeback_due` returns a file.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// What the cache should hold of a file: dirty and flying bytes, and since when it is dirty.
+/// The expected cache state per file: (dirty bytes, in-flight bytes, time when it became dirty).
 type Naive = BTreeMap<u64, (u64, u64, u64)>;
 
 fn apply(naive: &mut Naive, now: u64, op: &Op) {
@@ -67,7 +67,7 @@ fn apply(naive: &mut Naive, now: u64, op: &Op) {
 
 proptest! {
     #[test]
-    fn the_sums_are_right(ops in prop::collection::vec((0u64..20, op()), 0..80)) {
+    fn cache_accounting_matches_naive_model(ops in prop::collection::vec((0u64..20, op()), 0..80)) {
         let mut cache = Cache::new(&law());
         let mut naive = Naive::new();
         let mut now = 0;
@@ -109,7 +109,7 @@ proptest! {
     }
 
     #[test]
-    fn costs_rise_with_bytes_and_never_undercut_the_device(a in 0u64..1 << 40, b in 0u64..1 << 40) {
+    fn costs_grow_with_size_and_respect_device_bandwidth(a in 0u64..1 << 40, b in 0u64..1 << 40) {
         let (law, a, b) = (law(), a.min(b), a.max(b));
         prop_assert!(law.write_cost(a) <= law.write_cost(b));
         prop_assert!(law.device_write_demand(a) <= law.device_write_demand(b));

@@ -1,6 +1,7 @@
-//! The file system against a naive one: a vector of bytes a file, and the list of all changes since
-//! the last sync. `World` plays the same operations on both, power losses included, and compares
-//! whatever can be seen after each; what `durable_len` promised must be there after every loss.
+//! Compares the file system with a naive model, which stores each file as a byte vector and a list
+//! of the changes since the last fsync. `Harness` applies the same operations to both, including
+//! power losses, and compares all observable state after each one. The bytes that `durable_len`
+//! reports must survive every power loss.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +52,7 @@ pub(super) fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// Bytes of a file; `None` is a hole.
+/// The contents of a file. `None` is a byte in a hole.
 type Bytewise = Vec<Option<u8>>;
 
 #[derive(Clone, Debug)]
@@ -68,7 +69,7 @@ impl Change {
         }
     }
 
-    /// Applies the change, or of a write the first `most` bytes.
+    /// Applies the change. A write is limited to its first `limit` bytes.
     fn apply(&self, to: &mut Bytewise, most: u64) {
         match self {
             Change::Resize(len) => to.resize(*len as usize, None),
@@ -90,7 +91,7 @@ impl Change {
 struct Naive {
     base: Bytewise,
     changes: Vec<Change>,
-    /// Changes that have become durable, ever.
+    /// The total number of changes that have become durable.
     settled: usize,
 }
 
@@ -103,7 +104,7 @@ impl Naive {
         self.kept(self.dirty())
     }
 
-    /// The contents if the first `kept` bytes of the unsynced changes survive.
+    /// Returns the contents if the first `kept` bytes of the unsynced changes survive.
     fn kept(&self, mut kept: u64) -> Bytewise {
         let mut out = self.base.clone();
         for change in &self.changes {
@@ -128,12 +129,12 @@ impl Naive {
     }
 }
 
-/// The real file system and the naive one.
+/// The file system under test and its naive model.
 #[derive(Default)]
 pub(super) struct World {
     pub files: Files,
     names: BTreeMap<String, FileNo>,
-    /// Names as they were before each unsynced directory operation.
+    /// The directory's state before each operation that is not fsynced yet.
     history: Vec<BTreeMap<String, FileNo>>,
     settled_names: usize,
     naive: BTreeMap<FileNo, Naive>,
@@ -235,7 +236,10 @@ impl World {
             None => {
                 self.history.push(self.names.clone());
                 self.names.insert(name.into(), file);
-                assert!(self.naive.insert(file, Naive::default()).is_none(), "a number used twice");
+                assert!(
+                    self.naive.insert(file, Naive::default()).is_none(),
+                    "a file number was reused"
+                );
             }
         }
     }
@@ -254,7 +258,7 @@ impl World {
             let bytes: Vec<u8> = (0..*len).map(|i| self.next_byte ^ (i / 7) as u8).collect();
             data.push((*at, bytes));
         }
-        // Two slices each, so that extents begin and end inside of what was written.
+        // Split each write into two slices, so that extents can start and end inside a slice.
         let rope = |bytes: &Vec<u8>| {
             let mut rope = Chunks::from(Bytes::copy_from_slice(&bytes[..bytes.len() / 3]));
             rope.push(Bytes::copy_from_slice(&bytes[bytes.len() / 3..]));
@@ -317,7 +321,7 @@ impl World {
         self.compare();
     }
 
-    /// Loses power by draws from the seed, on both sides.
+    /// Applies the same power loss, sampled from `seed`, to the file system and the model.
     pub fn power_loss(&mut self, seed: u64) -> Vec<Survivor> {
         let promised: BTreeMap<String, Vec<u8>> = self
             .names
@@ -354,14 +358,14 @@ impl World {
         }
         self.marks.retain(|(_, file, _)| file.is_none_or(|f| self.names.values().any(|n| *n == f)));
         for (name, bytes) in promised.iter().filter(|p| !p.1.is_empty()) {
-            let file = self.files.find(name).expect("a durable name");
+            let file = self.files.find(name).expect("a durable file must survive the power loss");
             assert!(self.files.read_at(file, 0, u64::MAX).to_bytes().starts_with(bytes), "{name}");
         }
         self.compare();
         survivors
     }
 
-    /// All that can be seen is the same on both sides.
+    /// Asserts that the file system and the model agree on all observable state.
     pub fn compare(&self) {
         let names: Vec<String> = self.names.keys().cloned().collect();
         assert_eq!(self.files.list(""), names);
@@ -397,7 +401,7 @@ impl World {
 
 proptest! {
     #[test]
-    fn files_behave_like_vectors_of_bytes(ops in prop::collection::vec(op(), 0..60)) {
+    fn file_system_matches_naive_model(ops in prop::collection::vec(op(), 0..60)) {
         World::play(&ops);
     }
 }

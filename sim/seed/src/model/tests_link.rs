@@ -1,6 +1,5 @@
-//! Properties of a link: streams keep their order, no window carries more than the bandwidth,
-//! nothing is faster than the least latency, cuts nest, and losses in a row are as frequent as the
-//! loss rate says.
+//! Property tests of a link. Streams stay in order, no time window exceeds the bandwidth, no
+//! message beats the minimum latency, partitions nest, and consecutive losses follow the loss rate.
 
 use host::unit::{Quantiles, Rate, Ratio, parse_quantiles};
 use proptest::prelude::*;
@@ -25,7 +24,7 @@ fn frames() -> impl Strategy<Value = Vec<(u64, u64, u64, u64)>> {
 
 proptest! {
     #[test]
-    fn a_stream_keeps_its_order(
+    fn stream_preserves_order(
         bandwidth in prop_oneof![Just(0), 1u64..1 << 32], loss in 0u32..500_000, frames in frames(),
     ) {
         let mut link = Link::new(law(bandwidth, loss));
@@ -43,7 +42,7 @@ proptest! {
     }
 
     #[test]
-    fn frames_that_are_held_up_alike_delay_a_stream_once(
+    fn constant_extra_delay_does_not_accumulate_on_a_stream(
         late in 0u64..1 << 30, loss in 0u32..500_000, frames in frames(),
     ) {
         let mut link = Link::new(law(0, loss));
@@ -61,18 +60,18 @@ proptest! {
     }
 
     #[test]
-    fn no_window_carries_more_than_the_bandwidth(bandwidth in 1u64..1 << 34, frames in frames()) {
+    fn throughput_never_exceeds_bandwidth(bandwidth in 1u64..1 << 34, frames in frames()) {
         let mut law = law(bandwidth, 0);
         law.latency = Quantiles::default();
         let mut link = Link::new(law);
         let mut now = 0;
-        // The arrivals, each with the bytes up to and with it; without latency they are the
-        // sending.
+        // (arrival time, cumulative bytes). With zero latency, a message arrives as soon as it has
+        // been transmitted.
         let mut sent: Vec<(u64, u64)> = Vec::new();
         for (dt, bytes, latency, lost) in frames {
             now += dt;
             let Fate::Arrives(at) = link.transmit_datagram(now, bytes, latency, lost) else {
-                panic!("lost without loss");
+                panic!("a datagram was lost although the loss rate is zero");
             };
             prop_assert_eq!(link.backlog_ns(now), at - now);
             sent.push((at, sent.last().map_or(0, |s| s.1) + bytes));
@@ -86,7 +85,7 @@ proptest! {
     }
 
     #[test]
-    fn a_link_without_limit_is_latency_alone(bytes in any::<u64>(), draw in any::<u64>()) {
+    fn unlimited_link_adds_only_latency(bytes in any::<u64>(), draw in any::<u64>()) {
         let mut link = Link::new(law(0, 0));
         link.extra_latency_ns = 5;
         let expected = 1_000 + link.law.latency.at(draw) + 5;
@@ -96,7 +95,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_holds_streams_and_swallows_datagrams(cuts in 1u32..5, frames in frames()) {
+    fn partition_holds_stream_messages_and_drops_datagrams(cuts in 1u32..5, frames in frames()) {
         let mut link = Link::new(law(1 << 20, 0));
         (0..cuts).for_each(|_| link.cut());
         for _ in 0..cuts {
@@ -113,7 +112,7 @@ proptest! {
     }
 
     #[test]
-    fn more_loss_delays_more(a in 0u32..1_000_000, b in 0u32..1_000_000, draw in any::<u64>()) {
+    fn higher_loss_rate_never_reduces_delay(a in 0u32..1_000_000, b in 0u32..1_000_000, draw in any::<u64>()) {
         let arrival = |loss| match Link::new(law(0, loss)).transmit(0, 1, 0, draw) {
             Fate::Arrives(at) => at,
             _ => u64::MAX,
@@ -123,7 +122,7 @@ proptest! {
 }
 
 #[test]
-fn losses_in_a_row_follow_the_loss_rate() {
+fn consecutive_losses_follow_the_loss_rate() {
     let law = law(0, 250_000);
     let mut counts = [0u32; 4];
     let draws = 1u64 << 16;
@@ -137,12 +136,12 @@ fn losses_in_a_row_follow_the_loss_rate() {
             counts[n] += 1;
         }
     }
-    // A share of 3/4, and each next one a quarter of it.
+    // 3/4 of the messages are never lost. Each further count is a quarter of the previous one.
     assert_eq!(counts, [49_152, 12_288, 3_072, 768]);
 }
 
 #[test]
-fn a_link_that_loses_everything_is_a_cut_one() {
+fn total_loss_behaves_like_a_partition() {
     let mut link = Link::new(law(0, 0));
     link.lossy = vec![(Ratio(1_000_000), u64::MAX)];
     assert_eq!(link.transmit(0, 1, 0, u64::MAX), Fate::Held);
@@ -150,7 +149,7 @@ fn a_link_that_loses_everything_is_a_cut_one() {
 }
 
 #[test]
-fn what_is_sent_again_after_a_fault_is_not_lost_by_it() {
+fn retransmission_after_the_fault_ends_is_not_lost() {
     let mut link = Link::new(law(0, 0));
     // Attempts come 0, 200, 600 and 1,400 ms after the first.
     for (until, gets_through) in [(0, 0), (1, 200), (201, 600), (600, 600), (601, 1_400)] {
@@ -161,7 +160,7 @@ fn what_is_sent_again_after_a_fault_is_not_lost_by_it() {
 }
 
 #[test]
-fn timeouts_double_up_to_the_ceiling() {
+fn retransmission_timeout_doubles_up_to_the_maximum() {
     let law = law(0, 0);
     let delays: Vec<u64> = (0..6).map(|n| law.retry_delay(n) / 1_000_000).collect();
     assert_eq!(delays, [200, 400, 800, 1_600, 2_000, 2_000]);

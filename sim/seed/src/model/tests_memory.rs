@@ -1,6 +1,6 @@
-//! Properties of memory: whatever is claimed, resized, given up, allocated and collected, a naive
-//! ledger of claims agrees with the heap; a collection frees no live byte; pauses grow with what is
-//! live and large; nothing exceeds its limit unnoticed.
+//! Property tests of the memory model. After any sequence of operations the heap matches a naive
+//! map of live allocations, a collection never frees live bytes, pauses grow with live and
+//! large-object bytes, and exceeding a limit is always reported.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ enum Act {
     Collect,
 }
 
-/// Sizes around the bounds of small, large and too large.
+/// Generates sizes near the thresholds between small, large and oversized objects.
 fn size() -> impl Strategy<Value = u64> {
     prop_oneof![4 => 0u64..1_200, 2 => 900u64..9_000, 1 => 30_000u64..41_000]
 }
@@ -56,7 +56,8 @@ fn collector() -> impl Strategy<Value = Collector> {
     prop_oneof![Just(Collector::None), Just(Collector::DotnetServer), Just(Collector::V8)]
 }
 
-/// Carries out an act on the heap and in the ledger of claims; the bytes that it allocated.
+/// Applies an operation to the heap and to the map of live allocations. Returns the number of bytes
+/// allocated.
 fn carry_out(
     heap: &mut Heap,
     ledger: &mut BTreeMap<u64, u64>,
@@ -68,7 +69,7 @@ fn carry_out(
     match *act {
         Act::Claim(bytes) => {
             let id = heap.claim("claim", bytes).map_err(|lack| (lack, bytes))?;
-            assert!(ledger.insert(id, bytes).is_none(), "a claim's number is given twice");
+            assert!(ledger.insert(id, bytes).is_none(), "an allocation id was reused");
             Ok(bytes)
         }
         Act::Resize(i, bytes) => {
@@ -95,7 +96,7 @@ fn carry_out(
 
 proptest! {
     #[test]
-    fn the_heap_agrees_with_a_ledger_of_claims(
+    fn heap_matches_naive_model(
         collector in collector(), acts in prop::collection::vec(act(), 1..200),
     ) {
         let law = law(collector);
@@ -103,7 +104,7 @@ proptest! {
         let mut ledger = BTreeMap::new();
         let mut allocated = 0;
         let mut freed = 0;
-        // Bytes that were claimed once and are no more, or never were.
+        // Bytes that were released, or were garbage from the start.
         let mut dropped = 0;
         for act in &acts {
             let live = ledger.values().sum::<u64>();
@@ -140,7 +141,7 @@ proptest! {
     }
 
     #[test]
-    fn a_full_collection_frees_all_garbage_and_nothing_else(
+    fn full_collection_frees_exactly_the_garbage(
         acts in prop::collection::vec(act(), 1..100),
     ) {
         let mut heap = Heap::new(law(Collector::DotnetServer));
@@ -158,7 +159,7 @@ proptest! {
     }
 
     #[test]
-    fn pauses_grow_with_what_is_live_and_large(
+    fn gc_pause_grows_with_live_and_large_object_bytes(
         live in 0u64..1 << 40, large in 0u64..1 << 40, more in 0u64..1 << 40,
     ) {
         let law = law(Collector::V8);
@@ -173,10 +174,10 @@ proptest! {
 }
 
 #[test]
-fn large_garbage_waits_for_a_full_collection_and_small_garbage_does_not() {
+fn young_collection_frees_small_garbage_but_not_large() {
     let mut heap = Heap::new(law(Collector::DotnetServer));
     (0..60).for_each(|_| heap.allocate(999).unwrap());
-    // Five of 999 bytes are as much as the young generation takes.
+    // The young generation holds five objects of 999 bytes.
     let young = heap.take_collection().expect("collections");
     assert_eq!((young.full, young.ns), (false, 11 * 70));
     assert_eq!(heap.garbage(), 60 * 999 - young.garbage);
@@ -190,7 +191,7 @@ fn large_garbage_waits_for_a_full_collection_and_small_garbage_does_not() {
 }
 
 #[test]
-fn what_outlives_a_young_collection_waits_for_a_full_one() {
+fn survivor_of_young_collection_is_freed_only_by_full_collection() {
     let mut heap = Heap::new(law(Collector::V8));
     let kept = heap.claim("kept", 900).unwrap();
     (0..6).for_each(|_| heap.allocate(900).unwrap());
@@ -202,7 +203,7 @@ fn what_outlives_a_young_collection_waits_for_a_full_one() {
 }
 
 #[test]
-fn a_full_collection_comes_at_its_share_of_the_limit_and_not_at_every_object_beyond() {
+fn full_collection_starts_at_threshold_and_then_backs_off() {
     let mut heap = Heap::new(law(Collector::DotnetServer));
     let mut live = Vec::new();
     let mut at = Vec::new();
@@ -212,16 +213,20 @@ fn a_full_collection_comes_at_its_share_of_the_limit_and_not_at_every_object_bey
             at.push(n);
         }
     }
-    // 1,000 bytes belong to the runtime; 80 % of 100,000, and then half of the rest each time.
+    // The runtime holds 1,000 bytes. The first collection is at 80% of 100,000 bytes, and each
+    // later one after half of the remaining space is used.
     assert_eq!(at, [79, 89, 94, 96, 97, 98]);
     assert_eq!(heap.claim("table", 1_000), Err(Lack::Refused));
-    assert!(heap.take_collection().is_some_and(|c| c.full), "it collects before it refuses");
+    assert!(
+        heap.take_collection().is_some_and(|c| c.full),
+        "a full collection must run before an allocation fails"
+    );
     heap.release(live[0]);
     assert!(heap.claim("table", 1_000).is_ok());
 }
 
 #[test]
-fn the_system_ends_a_process_whose_collector_would_still_wait() {
+fn process_is_killed_at_memory_limit_even_before_a_collection() {
     let mut law = law(Collector::DotnetServer);
     law.limit = 50_000;
     let mut heap = Heap::new(law);
@@ -235,7 +240,7 @@ fn the_system_ends_a_process_whose_collector_would_still_wait() {
 }
 
 #[test]
-fn without_a_collector_garbage_is_gone_at_once_and_the_peak_is_remembered() {
+fn without_gc_memory_is_freed_immediately_and_peak_is_tracked() {
     let mut heap = Heap::new(law(Collector::None));
     let claim = heap.claim("table", 30_000).unwrap();
     heap.allocate(9_000).unwrap();

@@ -1,6 +1,6 @@
-//! What power loss and sync promise, beyond the comparison with the naive file system in
-//! `tests_files`: what was synced survives, a log survives as a prefix of itself, a careful
-//! replacement leaves the old or the new, and a record replays a loss exactly.
+//! Tests of the guarantees of fsync under power loss, beyond the comparison with the naive model in
+//! `tests_files`. Fsynced data survives, a prefix of a log survives, an atomic replace leaves the
+//! old or the new file, and a recorded power loss replays exactly.
 
 use bytes::Bytes;
 use host::unit::Size;
@@ -21,7 +21,7 @@ fn all_of(files: &Files) -> Vec<(String, Vec<u8>)> {
 
 proptest! {
     #[test]
-    fn a_record_reproduces_the_loss(
+    fn recorded_power_loss_replays_exactly(
         ops in prop::collection::vec(op(), 0..50), seed in any::<u64>(),
     ) {
         let mut drawn = World::play(&ops);
@@ -35,7 +35,7 @@ proptest! {
     }
 
     #[test]
-    fn what_was_synced_survives(ops in prop::collection::vec(op(), 0..50), seed in any::<u64>()) {
+    fn fsynced_data_survives_power_loss(ops in prop::collection::vec(op(), 0..50), seed in any::<u64>()) {
         let mut world = World::play(&ops);
         world.sync_all();
         let before = all_of(&world.files);
@@ -47,7 +47,7 @@ proptest! {
     }
 
     #[test]
-    fn an_appended_log_survives_as_a_prefix_of_itself(
+    fn power_loss_leaves_a_prefix_of_an_appended_log(
         records in prop::collection::vec(1u64..2_000, 1..30), synced in 0usize..30,
         kept in any::<u64>(),
     ) {
@@ -81,13 +81,13 @@ proptest! {
             prop_assert_eq!(left.len() as u64, durable + kept_bytes);
             let len = left.len() as u64;
             let clean = ends.contains(&len) || ends.contains(&(len - len.min(1)));
-            prop_assert!(clean || len.is_multiple_of(512), "torn inside of a sector at {}", len);
+            prop_assert!(clean || len.is_multiple_of(512), "torn inside a sector at {}", len);
         }
     }
 }
 
-/// Writes a file the careful way and stops before step `steps`; true if the result must be the new
-/// one.
+/// Writes a temporary file, then performs the first `steps` steps of an atomic replace: fsync,
+/// rename, directory fsync. Returns whether the new contents are guaranteed to survive.
 fn replace(files: &mut Files, steps: usize) -> bool {
     let tmp = files.open("tmp", OpenMode::Fresh).unwrap();
     files.append(tmp, vec![2; 4_000].into()).unwrap();
@@ -105,7 +105,7 @@ fn replace(files: &mut Files, steps: usize) -> bool {
 
 proptest! {
     #[test]
-    fn replacing_by_rename_leaves_the_old_or_the_new(
+    fn atomic_replace_leaves_old_or_new_contents(
         steps in 0usize..4, draws in prop::collection::vec(any::<u64>(), 9),
     ) {
         let mut files = Files::new(Size(1 << 20));
@@ -125,7 +125,7 @@ proptest! {
 }
 
 #[test]
-fn a_name_that_was_never_synced_can_vanish_with_its_bytes() {
+fn file_can_vanish_if_its_directory_was_not_fsynced() {
     for synced in [true, false] {
         let mut files = Files::new(Size(1 << 20));
         let file = files.open("new", OpenMode::CreateIfMissing).unwrap();
@@ -144,7 +144,7 @@ fn a_name_that_was_never_synced_can_vanish_with_its_bytes() {
 }
 
 #[test]
-fn slices_stay_shared_and_holes_cost_nothing() {
+fn writes_are_zero_copy_and_holes_use_no_space() {
     let mut files = Files::new(Size(1 << 20));
     let file = files.open("f", OpenMode::Fresh).unwrap();
     let value = Bytes::from(vec![5; 1_000]);
@@ -157,7 +157,7 @@ fn slices_stay_shared_and_holes_cost_nothing() {
 }
 
 #[test]
-fn a_million_small_appends_are_cheap_to_hold() {
+fn million_small_appends_have_no_storage_overhead() {
     let mut files = Files::new(Size(1 << 40));
     let file = files.open("wal", OpenMode::Fresh).unwrap();
     let record = Bytes::from_static(&[1; 100]);
@@ -173,7 +173,7 @@ fn a_million_small_appends_are_cheap_to_hold() {
 }
 
 #[test]
-fn a_folder_is_renamed_whole_or_not() {
+fn directory_rename_is_atomic() {
     for kept in [0, 1] {
         let mut files = Files::new(Size(1 << 20));
         for name in ["new/", "new/a", "new/b/c", "old/", "newer"] {

@@ -1,6 +1,7 @@
-//! Properties of the law of shared servers: every job ends once and in its key's order, no server
-//! idles while it could work, backlogged keys stay within a quantum of each other, and neither a
-//! freeze nor the moments at which somebody looks change anything else.
+//! Property tests of the round-robin scheduler `Share`. Every job completes once and in order
+//! within its key, no server idles while there is work for it, and backlogged keys stay within one
+//! quantum of each other. A freeze only delays work, and the result does not depend on when
+//! `advance` is called.
 
 use proptest::prelude::*;
 
@@ -8,7 +9,7 @@ use super::Time;
 use super::share::Share;
 
 const QUANTUM: u64 = 10;
-/// Look at every event.
+/// A `polls` pattern for `run_script` that processes every event at its own time.
 const EVERY: [u8; 1] = [1];
 
 #[derive(Clone, Debug)]
@@ -34,7 +35,7 @@ fn script() -> impl Strategy<Value = Vec<(u64, Op)>> {
     prop::collection::vec((0u64..30, op()), 1..40)
 }
 
-/// What happened: completions with their times if every event was looked at, and what was dropped.
+/// The completed and the dropped jobs. Completion times are exact only if every event was polled.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Story {
     done: Vec<(Time, u64)>,
@@ -42,7 +43,7 @@ struct Story {
 }
 
 impl Story {
-    /// Lets the share come to `until`, event by event.
+    /// Advances the scheduler to `until`, one event at a time.
     fn advance(&mut self, share: &mut Share<u8>, until: Time) {
         while let Some(at) = share.next().filter(|at| *at <= until) {
             self.collect(share, at);
@@ -65,8 +66,7 @@ impl Story {
     }
 }
 
-/// The script's operations at absolute times, with the end of each freeze as an operation of its
-/// own.
+/// Converts the script to absolute times, and adds a separate entry for the end of each freeze.
 fn timeline(script: &[(u64, Op)]) -> Vec<(Time, bool, Op)> {
     let mut at = 0;
     let mut line = Vec::new();
@@ -81,8 +81,8 @@ fn timeline(script: &[(u64, Op)]) -> Vec<(Time, bool, Op)> {
     line
 }
 
-/// Plays a script. Before an operation the events up to it are looked at where `looks` is not zero,
-/// by the operation's number modulo its length; behind the script all are.
+/// Runs a script. Before operation `i`, pending events are processed one by one if
+/// `polls[i % polls.len()]` is non-zero. After the last operation, all remaining events are.
 fn play(servers: u32, line: &[(Time, bool, Op)], looks: &[u8]) -> Story {
     let mut share = Share::new(servers, QUANTUM);
     let mut story = Story::default();
@@ -124,7 +124,7 @@ fn submitted(line: &[(Time, bool, Op)]) -> Vec<(u64, u8)> {
     line.iter().enumerate().filter_map(key).collect()
 }
 
-/// Every key gets jobs of one nanosecond each, all at time zero.
+/// Submits `jobs` jobs of 1 ns for each of `keys` keys, all at time zero.
 fn backlog(share: &mut Share<u8>, keys: u8, jobs: u64) {
     for key in 0..keys {
         for job in 0..jobs {
@@ -135,7 +135,7 @@ fn backlog(share: &mut Share<u8>, keys: u8, jobs: u64) {
 
 proptest! {
     #[test]
-    fn every_job_ends_once_and_in_its_keys_order_whoever_looks(
+    fn every_job_ends_once_and_in_key_order_regardless_of_polling(
         servers in 1u32..5, script in script(), looks in prop::collection::vec(0u8..2, 1..9),
     ) {
         let line = timeline(&script);
@@ -154,14 +154,14 @@ proptest! {
         for looked in [play(servers, &line, &[]), play(servers, &line, &looks)] {
             prop_assert_eq!(story.order(), looked.order());
             prop_assert_eq!(&story.dropped, &looked.dropped);
-            // Behind the script both look at every event, so the times are those of the events.
+            // After the script both runs process every event, so the completion times are exact.
             let last = line.last().unwrap().0;
             prop_assert_eq!(story.after(last), looked.after(last));
         }
     }
 
     #[test]
-    fn one_key_takes_the_sum_of_its_demands(
+    fn jobs_of_one_key_run_sequentially(
         servers in 1u32..5, demands in prop::collection::vec(0u64..99, 1..20),
     ) {
         let mut share = Share::new(servers, QUANTUM);
@@ -179,7 +179,7 @@ proptest! {
     }
 
     #[test]
-    fn no_server_idles_while_a_key_could_use_it(
+    fn no_server_idles_while_a_key_has_work(
         servers in 1u32..5, jobs in prop::collection::vec((0u8..6, 1u64..99), 1..40),
     ) {
         let mut share = Share::new(servers, QUANTUM);
@@ -219,7 +219,7 @@ proptest! {
     }
 
     #[test]
-    fn a_freeze_shifts_what_comes_after_it_and_nothing_else(
+    fn freeze_only_delays_later_completions(
         servers in 1u32..5, jobs in prop::collection::vec((0u8..6, 0u64..99), 1..30),
         from in 0u64..300, span in 0u64..200, nested in 0u64..200,
     ) {
@@ -244,7 +244,7 @@ proptest! {
     }
 
     #[test]
-    fn a_frozen_key_leaves_its_share_to_the_others(
+    fn frozen_key_does_not_delay_other_keys(
         servers in 1u32..4, jobs in prop::collection::vec((0u8..4, 1u64..99), 1..30),
         own in 1u64..99, before in any::<bool>(),
     ) {
@@ -302,11 +302,11 @@ proptest! {
 }
 
 #[test]
-fn an_uncontended_long_job_is_one_event() {
+fn uncontended_job_needs_only_one_event() {
     let mut share = Share::new(1, QUANTUM);
     share.submit(0, 1, 1, 1_000_000);
     assert_eq!(share.next(), Some(1_000_000));
-    // The slice that is running renews at multiples of the quantum, as if each end had been an
+    // The running time slice is renewed at multiples of the quantum, as if each expiry had been an
     // event.
     share.submit(25, 2, 2, 3);
     assert_eq!(share.next(), Some(30));
@@ -317,19 +317,19 @@ fn an_uncontended_long_job_is_one_event() {
 }
 
 #[test]
-fn a_dropped_job_makes_way_for_the_next_of_its_key() {
+fn dropping_a_job_starts_the_next_job_of_its_key() {
     let mut share = Share::new(1, QUANTUM);
     let mut done = Vec::new();
     share.submit(0, 0u8, 1, 30);
     share.submit(0, 0u8, 2, 5);
     share.submit(0, 0u8, 3, 7);
     share.submit(0, 1u8, 4, 5);
-    // Key 0 has had its slice, key 1 half of its job.
+    // Key 0 has used its time slice, and key 1 is halfway through its job.
     assert!(share.drop_job(12, 0, 1));
     assert!(!share.drop_job(12, 0, 1) && !share.drop_job(12, 7, 1));
     share.advance(15, &mut done);
     assert_eq!(done, [4]);
-    // The last of a queue, while it runs: its server is free for others.
+    // Dropping the running job when it is the last in its queue frees the server.
     assert!(share.drop_job(16, 0, 3));
     share.advance(17, &mut done);
     assert!(share.drop_job(17, 0, 2));

@@ -1,30 +1,34 @@
-//! What a run tolerates: to which hosts it may do lasting harm, so that an alarm is never a legitimate loss.
+//! Limits on how many hosts a run may corrupt permanently, so that a check never reports a data
+//! loss that the system could not have prevented.
 //!
-//! A cluster survives the damage of fewer copies than it has, and of no more. There are two budgets,
-//! counted in hosts. `damages`: hosts whose durable bytes may be destroyed in a way that checksums
-//! notice; a node may refuse to serve from such a disk, so by default they are a minority.
-//! `forgets`: hosts that may lose durable bytes without a trace: lost and misdirected writes, synced
-//! names that vanish, syncs that lied, wiped and restored disks. Its default is 0, because plain
-//! Raft does not survive a single voter that forgets: it votes twice, or acknowledges an entry that
-//! is then on no majority. A scenario that wants such a host says so, and knows what it asks for.
+//! A cluster survives corruption only while some replicas stay intact. There are two budgets, both
+//! counted in hosts:
 //!
-//! Hosts are admitted first come first served, when the fault acts; one that was admitted stays so.
-//! Whoever is refused is spared: nothing happens to it and nothing is counted.
-//! Source: TigerBeetle's ClusterFaultAtlas, which reckons by block; here a whole host is one unit,
-//! for a node may keep one promise in several files.
+//! - `damages`: hosts whose durable data may be corrupted in a way that checksums detect. A node
+//!   may refuse to serve from such a disk, so the default is a minority.
+//! - `forgets`: hosts that may lose durable data undetectably, through lost or misdirected writes,
+//!   fsynced directory entries that vanish, lying fsyncs, or wiped and restored disks. The default
+//!   is 0, because plain Raft does not survive even one such voter: it may vote twice, or
+//!   acknowledge an entry that is then not on a majority. A scenario must opt in.
+//!
+//! A host is charged to a budget when a fault fires on it, first come first served, and stays
+//! charged. Once the budget is used up, faults skip other hosts and no effect is counted.
+//!
+//! Source: TigerBeetle's ClusterFaultAtlas, which counts blocks. Here the unit is a whole host,
+//! because one durability guarantee may span several files.
 
 use std::collections::BTreeSet;
 
-/// Which of the two budgets.
+/// One of the two budgets of `[tolerates]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Budget {
-    /// Hosts whose durable bytes may be destroyed noticeably.
+    /// Hosts whose durable data may be corrupted detectably.
     Damages,
-    /// Hosts that may forget them.
+    /// Hosts that may lose durable data undetectably.
     Forgets,
 }
 
-/// The budgets, and who has drawn on them.
+/// The two corruption budgets and the hosts charged to each.
 #[derive(Clone, Debug, Default)]
 pub struct Tolerance {
     damages: usize,
@@ -34,27 +38,30 @@ pub struct Tolerance {
 }
 
 impl Tolerance {
-    /// With so many hosts to be harmed in each way at most.
+    /// Creates budgets that allow detectable corruption on `damages` hosts and undetectable data
+    /// loss on `forgets` hosts.
     pub fn new(damages: usize, forgets: usize) -> Tolerance {
         Tolerance { damages, forgets, ..Tolerance::default() }
     }
 
-    /// The largest number of hosts that is no majority's hindrance.
+    /// Returns the largest number of hosts that can fail while a majority remains.
     pub fn minority(nodes: usize) -> usize {
         nodes.saturating_sub(1) / 2
     }
 
-    /// Whether durable bytes of this host may be destroyed noticeably; from now on they may.
+    /// Returns whether this host's durable data may be corrupted detectably, and charges the host
+    /// to the budget if so.
     pub fn admits_damage(&mut self, host: usize) -> bool {
         admit(&mut self.damaged, self.damages, host)
     }
 
-    /// Whether this host may forget durable bytes; from now on it may.
+    /// Returns whether this host may lose durable data undetectably, and charges the host to the
+    /// budget if so.
     pub fn admits_forgetting(&mut self, host: usize) -> bool {
         admit(&mut self.forgot, self.forgets, host)
     }
 
-    /// The budget as a scenario writes it.
+    /// Formats a budget as it is written in a scenario, such as `damages = 2`.
     pub fn show(&self, budget: Budget) -> String {
         match budget {
             Budget::Damages => format!("damages = {}", self.damages),
@@ -78,17 +85,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_minority_leaves_a_majority() {
+    fn losing_a_minority_leaves_a_majority() {
         for nodes in 1..20 {
             let left = nodes - Tolerance::minority(nodes);
             assert!(2 * left > nodes, "{nodes}");
-            assert!(2 * (left - 1) <= nodes, "{nodes}: one more could be spared");
+            assert!(2 * (left - 1) <= nodes, "{nodes}: the minority could be one larger");
         }
     }
 
     proptest! {
         #[test]
-        fn a_budget_is_never_exceeded_and_nobody_loses_a_place(
+        fn budget_is_never_exceeded_and_admission_is_permanent(
             damages in 0usize..4, forgets in 0usize..4,
             asks in prop::collection::vec((any::<bool>(), 0usize..7), 0..60),
         ) {
@@ -102,8 +109,8 @@ mod tests {
                 };
                 let mine = &mut admitted[usize::from(forgetting)];
                 let budget = [damages, forgets][usize::from(forgetting)];
-                prop_assert!(asked || !mine.contains(&host), "admitted once, admitted for good");
-                prop_assert!(asked || mine.len() == budget, "refused although there was room");
+                prop_assert!(asked || !mine.contains(&host), "an admitted host must stay admitted");
+                prop_assert!(asked || mine.len() == budget, "rejected although the budget had room");
                 if asked {
                     mine.insert(host);
                 }

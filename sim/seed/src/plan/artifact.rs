@@ -1,12 +1,15 @@
-//! Artifacts: fired lines and left-out operations as a TOML file. Replaying one under its seed, no draw
-//! decides whom a fault hits, when, or what survives; what else a fault draws is keyed by the line of the
-//! scenario that it came from, so it draws the same however many lines are left.
+//! Plan files (artifacts): the fired faults and skipped client operations of a run, as TOML. When
+//! one is replayed with its seed, the target and time of each fault and the data that survives are
+//! fixed. A fault's other random choices are keyed by the scenario entry that it came from, so
+//! removing other faults does not change them.
 //!
-//! An artifact that was shrunk may say more: `weather = "calm"` and `load = "1.5s"` in `[plan]`, what it
-//! keeps of the load in `[[keep]]`, and in a `[[fired]]` an event that it waits for, `when = { event =
-//! "appended", on = "n1", nth = 3, after = "1ms" }`, instead of the time `at`. A kept one says in
-//! `[expect]` what came of it, and in `[envelope]` of what it is a plan. A file in another format than the
-//! first says so by `format` in `[plan]`. It is an untrusted file like any other.
+//! A shrunk plan may also have `weather = "calm"` and `load = "1.5s"` in `[plan]`, the retained
+//! operations in `[[keep]]`, and an event trigger instead of the time `at` in a `[[fired]]` entry:
+//! `when = { event = "appended", on = "n1", nth = 3, after = "1ms" }`.
+//!
+//! A saved plan records its result in `[expect]`, and hashes of its inputs in `[envelope]`.
+//! `format` in `[plan]` is the format version, 1 if omitted. Plan files are treated as untrusted
+//! input.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -24,14 +27,14 @@ use crate::model::files::Survivor;
 use crate::registry::{Params, Registry};
 use crate::verdict::Class;
 
-/// The format that is written and read.
+/// The format version that this program reads and writes.
 const FORMAT: u64 = 1;
 
-/// What `[plan]` says of the world, as it is written.
+/// The value of `plan.weather` that turns off latency jitter.
 const CALM: &str = "calm";
 
 impl Plan {
-    /// Reads an artifact for a cluster of that many nodes.
+    /// Parses a plan file for a cluster of `nodes` hosts.
     pub fn parse(
         file: &str,
         text: &str,
@@ -57,7 +60,8 @@ impl Plan {
         if reader.problems.is_empty() { Ok(plan) } else { Err(reader.problems) }
     }
 
-    /// As a file that `Plan::parse` reads. Drawn lines are no part of it.
+    /// Serialises the plan in the format that `Plan::parse` reads. The faults in `drawn` are not
+    /// included.
     pub fn artifact(&self) -> String {
         let mut out = String::from("[plan]\n");
         if let Some(scenario) = &self.scenario {
@@ -158,16 +162,20 @@ fn time(ns: Time) -> String {
     show(Duration::from_nanos(ns))
 }
 
-/// Why there is no use in reading on, and the key that says so.
+/// Returns the key and message of an error that makes further parsing pointless: an empty file or
+/// an unsupported format version.
 fn unreadable(reader: &mut Reader<'_>) -> Option<(&'static str, String)> {
     if reader.doc.keys().next().is_none() {
-        return Some(("", "the file holds no plan; `run --keep-plan` writes one".to_string()));
+        return Some((
+            "",
+            "the file contains no plan; create one with `run --keep-plan`".to_string(),
+        ));
     }
     let format = reader.one("plan", "format").filter(|format| *format != FORMAT.to_string())?;
     let wrote = reader.one("plan", "tool").unwrap_or_else(|| "unknown".to_string());
     let why = format!(
-        "this plan is in format {format}, written by version {wrote}; this program reads format {FORMAT}: \
-         use that version or a later one"
+        "this plan is in format {format}, written by version {wrote}; this program reads format \
+         {FORMAT}. Replay it with the version that wrote it, or a later one"
     );
     Some(("plan.format", why))
 }
@@ -177,17 +185,20 @@ fn read_head(reader: &mut Reader<'_>) -> Plan {
     let scenario = reader.one("plan", "scenario");
     reader.one("plan", "tool");
     let branch = read_value(reader, "branch", Branch::parse);
-    let seed = |text: &str| text.parse::<u64>().map_err(|_| format!("`{text}` is not a seed"));
+    let seed = |text: &str| {
+        text.parse::<u64>()
+            .map_err(|_| format!("`{text}` is not a seed; expected a non-negative integer"))
+    };
     let seed = read_value(reader, "seed", seed);
     let sky = read_value(reader, "weather", |text| match text {
         CALM => Ok(Sky::Calm),
-        _ => Err(format!("`{text}` is not allowed; there is: {CALM}")),
+        _ => Err(format!("unknown value `{text}`; the only allowed value is `{CALM}`")),
     });
     let load = read_value(reader, "load", |text| parse_duration(text).map(nanos));
     Plan { scenario, branch, seed, sky: sky.unwrap_or_default(), load, ..Plan::default() }
 }
 
-/// Reads a key of `[plan]`, if it is there.
+/// Reads and parses an optional key of `[plan]`.
 fn read_value<T>(
     reader: &mut Reader<'_>,
     name: &str,
@@ -197,7 +208,7 @@ fn read_value<T>(
     parse(&text).map_err(|why| reader.problem(&format!("plan.{name}"), why)).ok()
 }
 
-/// Reads `[expect]` and `[envelope]`, if they are there.
+/// Reads `[expect]` and `[envelope]`, if present.
 fn read_expect(reader: &mut Reader<'_>) -> Option<Expect> {
     if !reader.doc.has_table("expect") {
         reader.expect("", "expect");
@@ -210,15 +221,21 @@ fn read_expect(reader: &mut Reader<'_>) -> Option<Expect> {
     let weave = word("weave");
     let digest = word("digest").unwrap_or_default();
     if check.is_empty() {
-        reader.problem("expect", "a kept plan names the `check` that is violated");
+        reader.problem(
+            "expect",
+            "missing key `check`: a saved plan must name the check that it violates",
+        );
     }
     if !Class::ALL.iter().any(|c| c.word() == class) {
         let hint = params::hint(&class, Class::ALL.iter().map(|c| c.word()));
-        reader.problem("expect.class", format!("no class of failure `{class}`{hint}"));
+        reader.problem("expect.class", format!("unknown failure class `{class}`{hint}"));
     }
     let weave = weave.map_or(Some(0), |text| text.parse().ok());
     if weave.is_none() {
-        reader.problem("expect.weave", "an interleaving is a whole number");
+        reader.problem(
+            "expect.weave",
+            "expected a non-negative integer (the number of the task interleaving)",
+        );
     }
     let [plants, sets, mute] = ["plants", "sets", "mute"].map(|name| reader.many("expect", name));
     if let Some(bad) = sets.iter().find(|set| !set.contains('=')) {
@@ -234,18 +251,18 @@ fn read_expect(reader: &mut Reader<'_>) -> Option<Expect> {
 }
 
 host::settings! {
-    /// A `[[fired]]` of an artifact.
+    /// A `[[fired]]` entry of a plan file.
     pub struct FiredHead {
-        /// The fault's word.
+        /// The name of the fault.
         kind: Text = "";
-        /// When, since the start of the run.
+        /// The time at which it fires, since the start of the run.
         at: Duration = "0ns", "0ns..24h";
-        /// For how long; zero is until the heal.
+        /// How long it lasts. Zero means until the heal phase.
         lasts: Duration = "0ns", "0ns..24h";
-        /// What it waited for when it was drawn; for people.
+        /// A description of the original trigger, for display.
         trigger: Text = "";
-        /// Which line of the scenario, counted from 0, and which of its times, counted from 1: its own draws
-        /// are keyed by these.
+        /// `ENTRY.REPETITION`: the index of the scenario's `[[fault]]` (from 0) and the repetition
+        /// (from 1). They key the fault's random streams.
         draws: Text = "0.0";
     }
 }
@@ -259,12 +276,13 @@ fn read_fired(
     let head: FiredHead = reader.settings(section, "");
     let hosts = reader.many(section, "hosts");
     if let Some(host) = hosts.iter().find(|h| !is_node(h, nodes)) {
-        let text = format!("no host `{host}`; hosts are n1 to n{nodes}");
+        let text = format!("unknown host `{host}`; the hosts are n1 to n{nodes}");
         reader.problem(&format!("{section}.hosts"), text);
     }
     let Some(word) = registry.fault(&head.kind.0) else {
         let hint = params::hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
-        reader.problem(&format!("{section}.kind"), format!("no fault `{}`{hint}", head.kind.0));
+        reader
+            .problem(&format!("{section}.kind"), format!("unknown fault `{}`{hint}", head.kind.0));
         return None;
     };
     let mut params = Params::new();
@@ -282,7 +300,10 @@ fn read_fired(
             <Size as Setting>::parse(&text, "").ok().map(|s| s.0)
         };
         let (Some(dirty_bytes), Some(kept_bytes)) = (size("dirty"), size("kept")) else {
-            reader.problem(&here, "a survivor names `dirty` and `kept` as sizes");
+            reader.problem(
+                &here,
+                "a `survivors` entry needs `dirty` and `kept`, both as sizes such as \"512B\"",
+            );
             continue;
         };
         let survivor = Survivor { path, dirty_bytes, kept_bytes };
@@ -302,7 +323,10 @@ fn read_fired(
         Some((u64::from(line), u64::from(n)))
     });
     let Some(origin) = origin else {
-        let text = format!("`{}` is not LINE.TIME, such as 3.1", head.draws.0);
+        let text = format!(
+            "`{}` is not valid; expected FAULT_INDEX.REPETITION, such as 3.1",
+            head.draws.0
+        );
         reader.problem(&format!("{section}.draws"), text);
         return None;
     };
@@ -310,7 +334,7 @@ fn read_fired(
     Some(Fired { kind, params, hosts, at, trigger, lasts, survivors, origin, when })
 }
 
-/// Reads the event that a fired line waits for, if there is one.
+/// Reads the event trigger of a `[[fired]]` entry, if it has one.
 fn read_when(
     reader: &mut Reader<'_>,
     registry: &Registry,
@@ -319,8 +343,7 @@ fn read_when(
 ) -> Option<When> {
     if !reader.doc.has_table(&format!("{section}.when")) {
         if reader.one(section, "when").is_some() {
-            let text =
-                "an event to wait for is { event = .., nth = .., after = .. }; a time is `at`";
+            let text = "expected { event = .., nth = .., after = .. }; for a fixed time use `at`";
             reader.problem(&format!("{section}.when"), text);
         }
         return None;
@@ -333,7 +356,8 @@ fn read_when(
             Some(When::Event { word, on, nth: nth.0, after })
         }
         _ => {
-            let text = "a fired line waits for one occurrence, and for one time after it";
+            let text =
+                "in a plan file, `nth` and `after` must be single values, not ranges or `each`";
             reader.problem(&format!("{section}.when"), text);
             None
         }

@@ -1,8 +1,10 @@
-//! `between` of a fault on links: groups of hosts, drawn by hand. Every link from one group to another is
-//! hit, and no other. `["n1", "n3"]` are two groups of one, so that is one link; `[["n1", "n2"], ["n3"]]` is
-//! a partition. In one piece, as plans and `--set` have it, commas part groups and spaces their hosts.
+//! The `between` key of a link fault: explicit groups of hosts. The fault affects exactly the links
+//! from one group to another. `["n1", "n3"]` is two groups of one host, so a single link, and
+//! `[["n1", "n2"], ["n3"]]` is a partition. In the string form that plan files and `--set` use,
+//! commas separate groups and spaces separate hosts.
 //!
-//! The fault's hosts are those that are named, in this order; so a plan that was kept says who `leader` was.
+//! The fault's host list has the named hosts in order, so a saved plan records which host `leader`
+//! was.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +13,10 @@ use host::settings::Setting;
 use super::names::is_node;
 use crate::doc::{Effective, Reader, Value};
 
-/// Names that are resolved when the fault strikes.
+/// Names that are resolved to hosts when the fault fires.
 const ROLES: [&str; 2] = ["leader", "follower"];
 
-/// Groups of hosts by name; none if the fault goes by `on`.
+/// Groups of host names. Empty if the fault selects its hosts with `on`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Between(pub Vec<Vec<String>>);
 
@@ -29,12 +31,13 @@ impl Setting for Between {
         let groups: Vec<Vec<String>> = text.split(',').map(names).collect();
         if groups.len() < 2 || groups.iter().any(Vec::is_empty) {
             return Err(
-                r#"two sides at least: ["n1", "n3"], or [["n1", "n2"], ["n3"]]"#.to_string()
+                r#"expected two or more host groups: ["n1", "n3"] or [["n1", "n2"], ["n3"]]"#
+                    .to_string(),
             );
         }
         let mut seen = BTreeSet::new();
         match groups.iter().flatten().find(|name| *name != "follower" && !seen.insert(*name)) {
-            Some(name) => Err(format!("`{name}` stands twice")),
+            Some(name) => Err(format!("`{name}` is listed twice")),
             None => Ok(Between(groups)),
         }
     }
@@ -45,7 +48,7 @@ impl Setting for Between {
 }
 
 impl Between {
-    /// The groups, with the hosts that their names came to mean.
+    /// Splits `hosts`, the resolved hosts in order, into the groups.
     pub fn groups<'a>(&self, mut hosts: &'a [usize]) -> Vec<&'a [usize]> {
         let take = |group: &Vec<String>| {
             let (these, rest) = hosts.split_at(group.len().min(hosts.len()));
@@ -55,7 +58,7 @@ impl Between {
         self.0.iter().map(take).collect()
     }
 
-    /// What a `[[fault]]` says under that name, however it is written.
+    /// Reads the key `name` of a `[[fault]]`, written as a string, a list or a list of lists.
     pub(super) fn read(
         r: &mut Reader<'_>,
         section: &str,
@@ -79,7 +82,7 @@ impl Between {
         r.effective.push(Effective { key: key.clone(), value, origin });
         for other in ["on", "others"].map(|name| format!("{section}.{name}")) {
             if r.doc.get(&other).is_some() {
-                r.problem(&other, format!("`{name}` says whom it hits; leave this out"));
+                r.problem(&other, format!("`{name}` already selects the hosts; remove this key"));
             }
         }
         r.effective
@@ -91,9 +94,12 @@ impl Between {
         let known = |name: &String| ROLES.contains(&name.as_str()) || is_node(name, nodes);
         match self.0.iter().flatten().find(|name| !known(name)) {
             Some(name) => {
-                Err(format!("`{name}` is not leader, follower, or a host n1 to n{nodes}"))
+                Err(format!("`{name}` is not leader, follower, or a host from n1 to n{nodes}"))
             }
-            None if self.0.is_empty() => Err("it names nobody".to_string()),
+            None if self.0.is_empty() => {
+                Err("no hosts are listed; expected at least two groups, such as [\"n1\", \"n3\"]"
+                    .to_string())
+            }
             None => Ok(self),
         }
     }

@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
-/// What a kept plan came to, and of what it is a plan.
+/// The expected result of a saved plan, and the settings that produced it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Expect {
     /// The check that was violated.
     pub check: String,
     /// The class of the failure, as JSON names it.
     pub class: String,
-    /// Planted defects.
+    /// The injected bugs (`--plant`).
     pub plants: Vec<String>,
-    /// Other values of the scenario, as KEY=VALUE.
+    /// Overrides of scenario keys, as `KEY=VALUE`.
     pub sets: Vec<String>,
-    /// Checks that were left out.
+    /// The checks that were muted.
     pub mute: Vec<String>,
-    /// The interleaving.
+    /// The number of the task interleaving (`--weave`).
     pub weave: u64,
     /// The digest of the run.
     pub digest: String,
-    /// Hashes of what the run depends on, by name.
+    /// Hashes of the run's inputs, by name.
     pub envelope: BTreeMap<String, String>,
 }

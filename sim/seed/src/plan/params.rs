@@ -1,8 +1,8 @@
-//! Parameters of a `[[fault]]` before they are drawn: `a|b` is a choice, `low..high` a range of durations,
-//! shares, sizes or counts with both ends in it. A fault itself takes single values only, so that a fired
-//! line of an artifact says exactly what was done and nothing is drawn again.
+//! Parameters of a `[[fault]]` before sampling. `a|b` is a choice, and `low..high` is an inclusive
+//! range of durations, percentages, sizes or counts. A fault itself only receives single values, so
+//! a plan file records exactly what was done and a replay samples nothing again.
 //!
-//! Left out: ranges of rates, and of anything that has no order.
+//! Not supported: ranges of rates or of unordered values.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::registry::{Word, near};
 type Read = fn(&str) -> Option<u64>;
 type Show = fn(u64) -> String;
 
-/// What a range may be of: how it is read and written.
+/// The parser and formatter for each type of value that can form a range.
 const KINDS: [(Read, Show); 4] = [
     (|t| parse_duration(t).ok().map(nanos), |n| show(Duration::from_nanos(n))),
     (|t| t.contains('%').then(|| parse_ratio(t).ok())?.map(|r| u64::from(r.0)), show_share),
@@ -29,16 +29,17 @@ fn show_share(ppm: u64) -> String {
     show_ratio(Ratio(u32::try_from(ppm).unwrap_or(u32::MAX)))
 }
 
-/// The ends of a range, and how what lies between them is written.
+/// Parses a range into its bounds and the formatter for its type of value.
 fn ends(text: &str) -> Option<(u64, u64, Show)> {
     let (low, high) = text.split_once("..")?;
     KINDS.iter().find_map(|(read, show)| Some((read(low)?, read(high)?, *show)))
 }
 
-/// Whether every choice, and both ends of every range, is a value that the word takes.
+/// Checks that every choice, and both bounds of every range, is a valid value for the parameter
+/// `name`.
 pub(super) fn check<T>(word: &Word<T>, name: &str, text: &str) -> Result<(), String> {
     let takes = |value: &str| word.takes(name, value.trim());
-    // A range in there is the node's to draw from.
+    // A range inside a change of node settings is passed on unsampled. The node samples it itself.
     let whole = word.fields.iter().any(|f| f.name == name && f.kind == Changes::KIND);
     let range = |choice| str::split_once(choice, "..").filter(|_| !whole);
     text.split('|').map(str::trim).try_for_each(|choice| match range(choice) {
@@ -47,15 +48,20 @@ pub(super) fn check<T>(word: &Word<T>, name: &str, text: &str) -> Result<(), Str
             takes(low)?;
             takes(high)?;
             match ends(choice) {
-                None => Err(format!("`{choice}` is no range that can be drawn from")),
-                Some((low, high, _)) if low > high => Err(format!("`{choice}` runs backwards")),
+                None => Err(format!(
+                    "cannot sample from `{choice}`; a range needs two durations, percentages, \
+                     sizes or counts"
+                )),
+                Some((low, high, _)) if low > high => {
+                    Err(format!("range `{choice}` starts after it ends; write LOW..HIGH"))
+                }
                 Some(_) => Ok(()),
             }
         }
     })
 }
 
-/// Draws one of the choices, and a value of it if it is a range.
+/// Picks a random choice and, if it is a range, samples a value from it.
 pub(super) fn draw(rng: &mut Rng, text: &str) -> String {
     let choices: Vec<&str> = text.split('|').map(str::trim).collect();
     let choice = choices[rng.below(choices.len() as u64) as usize];
@@ -65,8 +71,9 @@ pub(super) fn draw(rng: &mut Rng, text: &str) -> String {
     }
 }
 
-/// Simpler values than a number: a quarter, a half, and one with a single digit. None for what is no number.
-/// A quantity without a unit is a count, and stays what it is where it is 1 or less.
+/// Returns smaller candidates for shrinking a numeric value: a quarter, a half, and the value
+/// rounded down to one significant digit. A value without a unit is a count. The result is empty
+/// for non-numeric text and for values of 1 or less.
 pub fn simpler(text: &str) -> Vec<String> {
     let Some((value, show)) = KINDS.iter().find_map(|(read, show)| Some((read(text)?, *show)))
     else {
@@ -79,12 +86,13 @@ pub fn simpler(text: &str) -> Vec<String> {
     values.into_iter().map(show).collect()
 }
 
-/// `; did you mean ...?`, if a word is near enough to be meant, or else those of which it is a part.
+/// Returns a hint to append to an error about an unknown name: `; did you mean ...?` for a close
+/// match, otherwise a list of the names that contain it, if any.
 pub(super) fn hint<'a>(word: &str, words: impl IntoIterator<Item = &'a str>) -> String {
     let words: Vec<&str> = words.into_iter().collect();
     match (near(word, words.iter().copied()), &longer(word, words)[..]) {
         (near, many) if !near.is_empty() || many.is_empty() => near,
-        (_, many) => format!("; there are {}", many.join(", ")),
+        (_, many) => format!("; possible matches: {}", many.join(", ")),
     }
 }
 
@@ -98,17 +106,17 @@ mod tests {
     use crate::registry::node;
 
     host::settings! {
-        /// One of each kind.
+        /// One setting of each type.
         pub struct All {
             /// A duration.
             time: Duration = "1ms", "1ms..1s";
-            /// A share.
+            /// A percentage.
             share: Ratio = "1%";
             /// A size.
             size: Size = "1B";
             /// A count.
             count: u64 = "1", "1..9";
-            /// A word.
+            /// A keyword.
             word: host::settings::Word = "a", "a|b";
             /// A rate.
             rate: host::unit::Rate = "1B/s";
@@ -125,12 +133,12 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_checked_at_both_ends() {
+    fn both_bounds_of_a_range_are_validated() {
         assert_eq!(checked("time", "1ms..1s|3ms"), Ok(()));
         assert!(checked("time", "1ms..2s").is_err(), "out of range");
         assert!(checked("time", "1ms..2").is_err(), "no unit");
-        assert!(checked("time", "3ms..2ms").unwrap_err().contains("backwards"));
-        assert!(checked("rate", "1B/s..2B/s").unwrap_err().contains("no range"));
+        assert!(checked("time", "3ms..2ms").unwrap_err().contains("starts after it ends"));
+        assert!(checked("rate", "1B/s..2B/s").unwrap_err().contains("cannot sample from"));
         assert_eq!(checked("share", "0.1%..0.4%"), Ok(()));
         assert_eq!(checked("size", "1B..1MiB"), Ok(()));
         assert_eq!(checked("count", "1..9"), Ok(()));
@@ -140,22 +148,22 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_a_word_is_enough_to_be_told_the_rest() {
+    fn hint_suggests_names_that_contain_the_input() {
         let words = ["disk_full", "disk_stall", "network_partition"];
         assert_eq!(hint("partition", words), "; did you mean `network_partition`?");
-        assert_eq!(hint("disk", words), "; there are disk_full, disk_stall");
+        assert_eq!(hint("disk", words), "; possible matches: disk_full, disk_stall");
         assert_eq!(hint("earthquake", words), "");
     }
 
     #[test]
-    fn all_choices_are_drawn() {
+    fn every_choice_is_sampled() {
         let drawn: BTreeSet<String> = (0..64).map(|n| draw(&mut rng(n), "a|b | 1..2")).collect();
         assert_eq!(drawn.into_iter().collect::<Vec<_>>(), ["1", "2", "a", "b"]);
     }
 
     proptest! {
         #[test]
-        fn what_is_drawn_lies_between_the_ends(key: u8, a in 0u64..1_000_000, b in 0u64..1_000_000) {
+        fn sampled_value_is_within_the_range(key: u8, a in 0u64..1_000_000, b in 0u64..1_000_000) {
             let low = a.min(b);
             let high = a.max(b);
             for (read, show) in KINDS {

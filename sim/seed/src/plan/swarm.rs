@@ -1,12 +1,16 @@
-//! Swarm testing: what every line of a plan has in common when each seed draws its own storm.
+//! Swarm testing: settings shared by all faults of a plan, so that each seed tests a different mix.
 //!
-//! A kind of fault is off for a whole seed with a share of its own, whatever the chances of its lines: a
-//! storm that has everything in it hides what only one kind, alone and long, brings out. And an outage that
-//! matters is rarely a round number: it lies just below, at or above some timeout of the system. A line
-//! that says `lasts = "around"` draws one of the timeouts that the scenario names, and then a length about
-//! it.
+//! Each kind of fault is disabled for a whole seed with probability `kinds_off`, independently of
+//! the `chance` of its entries. A run with every kind of fault hides bugs that appear only when one
+//! kind acts alone for a long time.
 //!
-//! Left out: timeouts inside the node that are no setting; drawing a setting and its outages together.
+//! The outages that matter usually last just under, exactly or just over one of the system's
+//! timeouts. A fault with `lasts = "around"` picks one of the timeouts that the scenario names and
+//! samples a duration near it.
+//!
+//! Not supported: timeouts inside the node that are not settings, and sampling a setting together
+//! with the outages near it.
+//!
 //! Source: Groce and others, "Swarm Testing", ISSTA 2012.
 
 use host::Rng;
@@ -17,26 +21,26 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::Time;
 use crate::draw::Draws;
 
-/// What a length is called that is drawn about a timeout.
+/// The keyword for a duration sampled near a timeout.
 const AROUND: &str = "around";
 
-/// What the lines of a plan share.
+/// The `[swarm]` settings, which apply to all faults of a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Swarm {
-    /// The share of seeds in which a kind of fault is off.
+    /// The probability that a seed disables a given kind of fault.
     pub kinds_off: Ratio,
-    /// The timeouts about which outages are drawn, in nanoseconds, sorted.
+    /// The timeouts near which `lasts = "around"` samples, in nanoseconds, sorted.
     pub around: Vec<Time>,
 }
 
 impl Swarm {
-    /// Whether a kind of fault is off under these draws.
+    /// Returns whether this seed disables the fault `kind`.
     pub fn is_off(&self, draws: &Draws, kind: &str) -> bool {
         draws.stream("kind off", xxh3_64(kind.as_bytes()), 0).chance(self.kinds_off.0)
     }
 }
 
-/// For how long a fault may act: one of these, drawn.
+/// The `lasts` key of a fault: alternative durations, one of which is chosen at random.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lasts(Vec<Length>);
 
@@ -47,25 +51,29 @@ enum Length {
 }
 
 impl Lasts {
-    /// Parses `20ms..2s`, `around`, or several of these with `|` between them.
+    /// Parses `20ms..2s`, `around`, or several of these separated by `|`.
     pub fn parse(text: &str, swarm: &Swarm) -> Result<Lasts, String> {
         let one = |text: &str| match text.trim() {
             AROUND if swarm.around.is_empty() => {
-                Err("`around` which timeouts? name them: `[swarm] around = [KEY, ..]`".to_string())
+                Err("`around` needs a list of timeouts; name their keys in `[swarm] around = \
+                     [KEY, ..]`"
+                    .to_string())
             }
             AROUND => Ok(Length::Around),
             text if nearest(text, [AROUND]).is_some() => {
-                Err(format!("`{text}` is no length of time; did you mean `{AROUND}`?"))
+                Err(format!("`{text}` is not a duration; did you mean `{AROUND}`?"))
             }
             text => match parse_span(text)? {
-                span if span.max > DAY => Err(format!("`{text}` is longer than a day")),
+                span if span.max > DAY => {
+                    Err(format!("`{text}` is longer than the maximum of one day"))
+                }
                 span => Ok(Length::Within(span)),
             },
         };
         text.split('|').map(one).collect::<Result<_, _>>().map(Lasts)
     }
 
-    /// Draws a length.
+    /// Samples a duration, in nanoseconds.
     pub fn draw(&self, rng: &mut Rng, swarm: &Swarm) -> Time {
         match self.0[rng.below(self.0.len() as u64) as usize] {
             Length::Within(span) => rng.between(nanos(span.min), nanos(span.max)),
@@ -80,7 +88,7 @@ impl Lasts {
 
 const DAY: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
 
-/// Below a timeout, at it and above it, in hundredths.
+/// The ranges below, at and above a timeout, as percentages of it.
 const PLACES: [(u64, u64); 3] = [(40, 95), (95, 105), (105, 250)];
 
 #[cfg(test)]
@@ -94,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_around_nothing_is_refused() {
+    fn invalid_durations_are_rejected() {
         assert!(Lasts::parse("around", &Swarm::default()).unwrap_err().contains("[swarm]"));
         assert!(Lasts::parse("around | 1ms..25h", &swarm()).unwrap_err().contains("day"));
         assert!(Lasts::parse("around|3", &swarm()).is_err());
@@ -102,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn all_three_sides_of_every_timeout_are_drawn() {
+    fn around_samples_below_at_and_above_every_timeout() {
         let lasts = Lasts::parse("around", &swarm()).unwrap();
         let mut seen = [0; 6];
         for n in 0..600 {
@@ -118,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_is_off_in_its_share_of_seeds_and_apart_from_others() {
+    fn fault_kinds_are_disabled_independently_at_the_configured_rate() {
         let off = |kind, seed| swarm().is_off(&Draws::new(seed), kind);
         let count = |kind| (0..2000).filter(|seed| off(kind, *seed)).count();
         assert!((500..700).contains(&count("crash")), "{}", count("crash"));
@@ -128,14 +136,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_span_is_drawn_within_its_ends(seed: u64, low in 0u64..1000, more in 0u64..1000) {
+        fn sampled_duration_is_within_the_range(seed: u64, low in 0u64..1000, more in 0u64..1000) {
             let lasts = Lasts::parse(&format!("{low}us..{}us", low + more), &swarm()).unwrap();
             let drawn = lasts.draw(&mut Draws::new(seed).stream("t", 0, 0), &swarm());
             prop_assert!(drawn >= low * 1000 && drawn <= (low + more) * 1000);
         }
 
         #[test]
-        fn no_text_panics(text in ".{0,40}") {
+        fn parsing_arbitrary_text_never_panics(text in ".{0,40}") {
             let _ = Lasts::parse(&text, &swarm());
         }
     }

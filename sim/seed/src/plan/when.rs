@@ -1,6 +1,6 @@
-//! `when` of a `[[fault]]`: a time after the load has begun, the n-th event of a word, or a condition on a
-//! measure. All three are read and checked against the vocabulary here, before any seed runs.
-//! Left out: waiting for them, which is the history's part.
+//! Parses the `when` key of a `[[fault]]`: a time after the load phase starts, the n-th occurrence
+//! of an event, or a condition on a metric. Event and metric names are validated against the
+//! registry before any seed runs. Waiting for the trigger is in `history`.
 
 use std::time::Duration;
 
@@ -12,11 +12,12 @@ use crate::condition::Condition;
 use crate::doc::{Effective, Reader};
 use crate::registry::{Registry, unknown};
 
-/// From a condition to its fault. The engine then wakes for the fault alone, as it does in a replay.
+/// The delay from a condition becoming true to its fault. It gives the fault a separate wake-up of
+/// the engine, as in a replay.
 const REACTION: Duration = Duration::from_millis(1);
 
 impl WhenSpec {
-    /// Whether it means every occurrence of its event.
+    /// Whether the fault fires at every occurrence of its event.
     pub(super) fn is_each(&self) -> bool {
         matches!(self, WhenSpec::Event { nth: (EACH, _), .. })
     }
@@ -46,21 +47,24 @@ impl WhenSpec {
             }
             let nth = match nth.as_str() {
                 "each" => Ok((EACH, EACH)),
-                _ => counts(&nth, 1, 1_000_000).map_err(|why| format!("{why}; or `each`")),
+                _ => counts(&nth, 1, 1_000_000)
+                    .map_err(|why| format!("{why} (`each` is also allowed)")),
             };
             let nth = nth.map_err(|why| reader.problem(&format!("{path}.nth"), why));
             let after = <Span as Setting>::parse(&after, "0ns..24h")
                 .map_err(|why| reader.problem(&format!("{path}.after"), why));
             match &word {
-                None => reader.problem(&path, "a trigger names its `event`"),
+                None => reader
+                    .problem(&path, "missing key `event`: name the event that triggers the fault"),
                 Some(word) if !registry.event_words().contains(&word.as_str()) => {
                     let hint = params::hint(word, registry.event_words());
-                    reader.problem(&format!("{path}.event"), format!("no event `{word}`{hint}"));
+                    reader
+                        .problem(&format!("{path}.event"), format!("unknown event `{word}`{hint}"));
                 }
                 Some(_) => {}
             }
             if let Some(host) = on.as_ref().filter(|h| !is_node(h, nodes)) {
-                let text = format!("no host `{host}`; hosts are n1 to n{nodes}");
+                let text = format!("unknown host `{host}`; the hosts are n1 to n{nodes}");
                 reader.problem(&format!("{path}.on"), text);
             }
             return Some(WhenSpec::Event { word: word?, on, nth: nth.ok()?, after: after.ok()? });
@@ -70,14 +74,15 @@ impl WhenSpec {
         WhenSpec::parse(&text, registry).map_err(|why| reader.problem(&path, why)).ok()
     }
 
-    /// A time, a range, or a condition; that one stands in the place of an event's word.
+    /// Parses a time, a range or a condition. A condition is stored as an event trigger, with its
+    /// text as the event name.
     fn parse(text: &str, registry: &Registry) -> Result<WhenSpec, String> {
         let Some(condition) = Condition::of(text) else {
             return parse_span(text).map(WhenSpec::At);
         };
         let measures = || registry.measures.iter().map(|(name, _)| *name);
         if !measures().any(|name| name == condition.measure) {
-            return Err(unknown("measure", condition.measure, measures()));
+            return Err(unknown("metric", condition.measure, measures()));
         }
         condition.check()?;
         let after = Span { min: REACTION, max: REACTION };

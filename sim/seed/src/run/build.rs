@@ -1,5 +1,4 @@
-//! The world of a run before anything happens in it. Not modelled: hosts that differ from each other in more
-//! than their clocks.
+//! Builds the initial world of a run. Not modelled: hosts that differ in anything but their clocks.
 
 use super::options::Options;
 use crate::draw::Draws;
@@ -9,7 +8,7 @@ use crate::plan::Sky;
 use crate::scenario::Scenario;
 use crate::world::{Env, Faults, Observation, World};
 
-/// Wall clocks begin here: 2026-01-01T00:00:00Z.
+/// The initial wall-clock time: 2026-01-01T00:00:00Z.
 const WALL_BASE_NS: u64 = 1_767_225_600_000_000_000;
 
 pub(super) fn build(

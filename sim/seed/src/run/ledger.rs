@@ -1,9 +1,9 @@
-//! What became of the plan. Of each kind of fault: how many lines were drawn, how many acted, and what they
-//! did. Of each line that did nothing: why. A run that passed under faults without effect has shown nothing
-//! about them, so that is said wherever its verdict is.
+//! Accounts for the effects of a run's faults. It counts the planned and fired faults and their
+//! effects for each kind, and explains each fault that had no effect. Passing under an ineffective
+//! fault proves nothing about that fault, so reports show this next to the verdict.
 //!
-//! A line does something if an effect was booked to it, which its fault defines. Left out: which of two
-//! faults that overlap would have had an effect alone; the later one is booked what both did.
+//! Each fault defines what counts as an effect. When two faults overlap, their joint effects are
+//! attributed to the later one. Whether each would have had an effect alone is not determined.
 
 use crate::condition::Condition;
 use crate::engine::Report;
@@ -12,7 +12,7 @@ use crate::outcome::{FaultTally, Idle, Why};
 use crate::plan::{Fired, Plan, When};
 use crate::world::{Strike, World};
 
-/// What became of each kind of fault.
+/// Returns the counters for each kind of fault.
 pub(super) fn tally(plan: &Plan, report: &Report, world: &World) -> Vec<FaultTally> {
     let mut out: Vec<FaultTally> = Vec::new();
     for (line, kind) in kinds(plan, world) {
@@ -28,8 +28,8 @@ pub(super) fn tally(plan: &Plan, report: &Report, world: &World) -> Vec<FaultTal
     out
 }
 
-/// The plan with what became of lines that strike at each occurrence of their event: a line for each strike.
-/// Only drawn lines do, and a plan has those or exact ones.
+/// Appends a planned fault for each occurrence that triggered an `nth = "each"` fault. Only faults
+/// in `drawn` can repeat, and a plan never has both `drawn` and `exact` faults, so no index shifts.
 pub(super) fn with_strikes(mut plan: Plan, world: &World) -> Plan {
     let strike = |s: &Strike| plan.drawn[s.of].strike(s.nth, s.after);
     let strikes: Vec<_> = world.env.faults.strikes().iter().map(strike).collect();
@@ -37,13 +37,15 @@ pub(super) fn with_strikes(mut plan: Plan, world: &World) -> Plan {
     plan
 }
 
-/// The kind of each line of the plan, by its number. One that has become others is left out.
+/// Returns the index and kind of each planned fault, except for `nth = "each"` faults that were
+/// replaced by their repeats.
 fn kinds<'a>(plan: &'a Plan, world: &World) -> impl Iterator<Item = (usize, &'a String)> {
     let kinds = plan.drawn.iter().map(|d| &d.kind).chain(plan.exact.iter().map(|f| &f.kind));
     kinds.enumerate().filter(|(line, _)| !world.env.faults.has_struck(*line))
 }
 
-/// The lines that did nothing. Of a run that is a branch, `branched` says so.
+/// Returns the planned faults that had no effect. `branched` is true if the run branched from its
+/// seed.
 pub(super) fn idle(
     plan: &Plan,
     branched: bool,
@@ -72,7 +74,7 @@ pub(super) fn idle(
     idle.map(one).collect()
 }
 
-/// Why a line that acted did nothing.
+/// Explains why a fault that fired had no effect.
 fn in_vain(
     line: usize,
     fired: &Fired,
@@ -84,44 +86,47 @@ fn in_vain(
     let spared: Vec<_> = world.env.faults.spared_by(line).collect();
     if fired.hosts.is_empty() {
         let on = on.map_or("the plan".to_string(), |on| format!("`{on}`"));
-        (Why::Nobody, format!("{on} meant nobody then"))
+        (Why::Nobody, format!("{on} matched no host at that time"))
     } else if let Some((_, budget)) = spared.first() {
         let mut names: Vec<&str> =
             spared.iter().map(|(host, _)| world.env.hosts[*host].name()).collect();
         names.dedup();
         let names = names.join(", ");
         let budget = world.env.faults.tolerance().show(*budget);
-        (Why::Spared, format!("[tolerates] spares {names} ({budget})"))
+        (Why::Spared, format!("skipped {names}: over the [tolerates] limit ({budget})"))
     } else if report.down.contains(&line) {
         let were = if fired.hosts.len() == 1 { "was" } else { "were" };
         (Why::Down, format!("{hosts} {were} down"))
     } else {
-        (Why::Unmet, "nothing met it".to_string())
+        (Why::Unmet, "no activity was affected".to_string())
     }
 }
 
-/// What a line waited for, of which so many were still to come.
+/// Describes the event or condition that a fault was still waiting for. `remaining` is the number
+/// of occurrences still needed.
 fn unheard(plan: &Plan, line: usize, left: u64) -> Option<String> {
     let exact = || plan.exact.get(line - plan.drawn.len()).and_then(|fired| fired.when.as_ref());
     match plan.drawn.get(line).map_or_else(exact, |drawn| Some(&drawn.when))? {
         When::Event { word, .. } if Condition::of(word).is_some() => {
-            Some(format!("{word} never held"))
+            Some(format!("{word} was never true"))
         }
-        When::Event { word, nth, .. } if left == *nth => Some(format!("no {word} came")),
+        When::Event { word, nth, .. } if left == *nth => Some(format!("no {word} event occurred")),
         When::Event { word, nth, .. } => {
-            Some(format!("{word} #{nth} never came, only {} did", nth - left))
+            Some(format!("{word} #{nth} never occurred (only {} seen)", nth - left))
         }
         When::At(_) => None,
     }
 }
 
-/// Why a line never acted.
+/// Explains why a fault never fired.
 fn unfired(unheard: Option<String>, branched: bool, world: &World) -> (Why, String) {
     match unheard {
-        _ if branched => (Why::Branched, "it was due outside of its branch".to_string()),
+        _ if branched => {
+            (Why::Branched, "it was scheduled on the other side of the branch point".to_string())
+        }
         Some(what) => (Why::NoEvent, what),
         None if world.progress.instants().healed.is_some() => {
-            (Why::Late, "the load ended before it was due".to_string())
+            (Why::Late, "the load phase ended before it was due".to_string())
         }
         None => (Why::Late, "the run ended before it was due".to_string()),
     }

@@ -1,4 +1,4 @@
-//! What the caller decides about one run.
+//! The options of a single run.
 
 use std::ops::Range;
 
@@ -7,40 +7,43 @@ use crate::branch::Branch;
 use crate::history::Trace;
 use crate::plan::Plan;
 
-/// How to run.
+/// The options of a single run, in addition to its scenario.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The seed.
+    /// The seed from which all randomness is derived.
     pub seed: u64,
-    /// Another interleaving of the same tasks.
+    /// Selects a different interleaving of the same tasks.
     pub weave: u64,
-    /// Defects to plant.
+    /// The names of the bugs to inject.
     pub plants: Vec<String>,
-    /// Checks to leave out.
+    /// The names of the checks to disable.
     pub mute: Vec<String>,
-    /// How much to write down.
+    /// The level of detail of the trace.
     pub trace: Trace,
     /// A plan that replaces the scenario's faults.
     pub plan: Option<Plan>,
-    /// Where the run leaves its seed's draws.
+    /// The point from which the run uses different random choices than its seed.
     pub branch: Option<Branch>,
-    /// A `sometimes` whose first time is wanted, and how many branches from there.
+    /// A `sometimes` check whose first occurrence should be timed, and the number of branches to
+    /// run from that point.
     pub explore: Option<(String, u64)>,
-    /// Entries of the digest whose text is wanted.
+    /// The range of digest entries to record as text.
     pub window: Range<u64>,
-    /// An instant at which the run ends and says how things stand; the last there is, `Time::MAX`, is
-    /// where it ends by itself.
+    /// The time at which to stop the run and take a snapshot of the cluster. `Time::MAX` takes it
+    /// at the run's normal end.
     pub look_at: Option<Time>,
-    /// The run is given up at this virtual time, in nanoseconds, if it has no verdict by then.
+    /// The virtual time, in nanoseconds, at which the run is aborted if it has no verdict yet.
     pub until: Option<Time>,
-    /// Other hash keys: what `verify` and second runs put around a run.
+    /// Whether to use different hash keys. `verify` and repeat runs set this to expose
+    /// nondeterminism.
     pub perturbed: bool,
-    /// Another day on the wall clocks, which `verify` adds where the node does not record what day it is.
+    /// Whether to start the wall clocks on a different day. `verify` sets this unless the run's
+    /// events contain wall-clock time.
     pub other_wall: bool,
 }
 
 impl Options {
-    /// A plain run of a seed.
+    /// Returns the default options with the given seed.
     pub fn seed(seed: u64) -> Options {
         Options { seed, ..Options::default() }
     }

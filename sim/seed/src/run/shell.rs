@@ -1,9 +1,9 @@
-//! A tokio runtime that runs nothing. Entering it seeds the thread's generator, from which `tokio::select!`
-//! picks a branch and `tokio::sync::watch` orders its wake-ups. Left alone, tokio seeds that generator from a
-//! process-wide counter, so a seed would depend on the seeds that ran before it.
+//! An idle tokio runtime, used only to seed tokio's thread-local generator. `tokio::select!` uses
+//! that generator to pick a branch, and `tokio::sync::watch` to order its wake-ups. By default
+//! tokio seeds it from a process-wide counter, so a run would depend on the runs before it.
 //!
-//! tokio can only be seeded under `--cfg tokio_unstable`. The built-in nodes use neither `select!` nor
-//! `watch`, so the flag is optional.
+//! tokio can only be seeded under `--cfg tokio_unstable`. The built-in nodes use neither `select!`
+//! nor `watch`, so the flag is optional.
 
 use tokio_real::runtime::{Builder, Runtime};
 

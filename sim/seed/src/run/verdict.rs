@@ -1,6 +1,6 @@
-//! From a finished run to its verdict. A failure decides first. Without one, the run passes only if its
-//! checks and loads have evidence that something was tested; otherwise it is `vacuous` or `unknown`, and
-//! [`Outcome::undecided`] says why.
+//! Decides the verdict of a finished run. A failure takes precedence. Otherwise the run passes only
+//! if its checks and workloads have evidence that something was tested. If not, it is `vacuous` or
+//! `unknown`, and [`Outcome::undecided`] has the reasons.
 
 use super::ledger;
 use super::measures::{show, tax};
@@ -15,7 +15,7 @@ use crate::registry::unknown;
 use crate::scenario::{Scenario, Symptom};
 use crate::world::World;
 
-/// Asks the checks for their conclusions and evidence, and decides.
+/// Collects the checks' conclusions and evidence, and builds the outcome.
 pub(super) fn judge(
     scenario: &Scenario,
     options: &Options,
@@ -30,10 +30,10 @@ pub(super) fn judge(
         load_began.map_or(0, |began| load_ended.unwrap_or(virtual_ns).saturating_sub(began));
     let mut undecided = history.conclude(&world);
     let evidence = evidence(scenario, &plan, (&world, &mut history, &report));
-    // What was excused in the end counts too.
+    // Collect metrics after `conclude`, so that deviations excused at the end are counted.
     let measures = measured(&world, &history);
     let shown = symptoms(scenario, &plan, &history, &measures)?;
-    // Among several the lowest exit code wins, and that of safety is the lowest.
+    // With several failures the lowest exit code wins, and safety has the lowest.
     let class = if history.unsafe_at.is_some() { Some(Class::Safety) } else { report.class };
     let min_acks = plan.min_acks(scenario.min_acks);
     let inconclusive = inconclusive(&evidence, (history.acks, min_acks), &mut undecided);
@@ -86,7 +86,8 @@ pub(super) fn judge(
     Ok(Examined { outcome, evidence })
 }
 
-/// `Vacuous` or `Unknown` if the run cannot pass. The reasons go before those that `undecided` already has.
+/// Returns `Vacuous` or `Unknown` if the run cannot pass. Inserts the reasons at the front of
+/// `undecided`.
 fn inconclusive(
     evidence: &Evidence,
     (acks, min_acks): (u64, u64),
@@ -98,7 +99,8 @@ fn inconclusive(
     let mut reasons: Vec<String> = confirmed.iter().map(|mistake| mistake.text.clone()).collect();
     reasons.extend(evidence.gaps.iter().cloned());
     if acks < min_acks && mistake.is_none() {
-        reasons.push(format!("{acks} operations were acknowledged; min_acks asks for {min_acks}"));
+        let acknowledged = host::human::counted(acks, "operations");
+        reasons.push(format!("{acknowledged} acknowledged, but `min_acks` requires {min_acks}"));
     }
     let verdict = match mistake.map(|mistake| mistake.kind) {
         Some(MistakeKind::ClientOutput) => Some(Verdict::Unknown),
@@ -109,7 +111,7 @@ fn inconclusive(
     verdict
 }
 
-/// The evidence of the checks, the loads and the plan.
+/// Collects the evidence from the checks, the workloads and the plan.
 fn evidence(
     scenario: &Scenario,
     plan: &Plan,
@@ -126,18 +128,18 @@ fn evidence(
     {
         let node = &scenario.cluster.node.0;
         evidence.gaps.push(format!(
-            "the fault `{}` is aimed at the leader, but no `{node}` node ever reported that role; name a \
-             host (`on = \"n1\"`) or use `on = \"one\"`",
+            "the fault `{}` targets the leader, but no `{node}` node ever reported that role; \
+             name a host (`on = \"n1\"`) or use `on = \"one\"`",
             line.kind
         ));
     }
     let watched = history.claims();
     if watched > 0 && evidence.not_exercised.len() as u64 == watched {
         let checks = evidence.not_exercised.join(", ");
-        evidence.gaps.push(format!("no check saw an event of its subject: {checks}"));
+        evidence.gaps.push(format!("none of the checks saw a relevant event: {checks}"));
     }
-    // A run that was stopped early, or whose load was shrunk, is not expected to cover everything. Nor is
-    // a scenario that asks for no acknowledgement.
+    // A run that was stopped early or whose workload was shrunk is not expected to cover
+    // everything. Neither is a scenario with `min_acks = 0`.
     let is_whole = plan.is_whole() && scenario.min_acks > 0;
     if !is_whole || !report.completed {
         evidence.gaps.clear();
@@ -150,7 +152,7 @@ fn evidence(
     evidence
 }
 
-/// What the checks measured, and what the machinery did.
+/// Returns the metrics of the checks, followed by the simulator's own counters.
 fn measured(world: &World, history: &History) -> Vec<Measure> {
     let mut measures = history.measures.clone();
     if measures.is_empty() {
@@ -192,13 +194,13 @@ fn symptoms(
                         let holds = Symptom::holds(*compare, value, m);
                         (show(m), holds.map_err(|why| format!("shows.symptoms: `{text}`: {why}"))?)
                     }
-                    // Some measures need an acknowledged write; without one the run is vacuous anyway, or a
-                    // plan left it out.
+                    // Some metrics need an acknowledged write. Without one, either the run is
+                    // vacuous anyway or the plan skipped the write.
                     None if history.acks < scenario.min_acks || !plan.is_whole() => {
                         ("not measured".to_string(), false)
                     }
                     None => {
-                        let unknown = unknown("measure", name, measures.iter().map(|m| m.name));
+                        let unknown = unknown("metric", name, measures.iter().map(|m| m.name));
                         return Err(format!("shows.symptoms: `{text}`: {unknown}"));
                     }
                 }

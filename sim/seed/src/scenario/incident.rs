@@ -1,33 +1,33 @@
-//! `[incident]`: the public report that a scenario tells again. It is text for people and changes nothing in
-//! a run. What ours shows is not written here: that is `[shows]`, which a sweep holds against the run.
-//! Left out: fetching the source.
+//! The `[incident]` table: the public incident report that a scenario reproduces. It is
+//! documentation and does not affect a run. The symptoms that the simulation must show are in
+//! `[shows]`, which sweeps verify. The source URL is never fetched.
 
 use host::settings::Text;
 
 use crate::doc::Reader;
 
 host::settings! {
-    /// What a public report says.
+    /// A summary of a public incident report.
     pub struct Incident {
-        /// What somebody on call sees; incidents are listed under it.
+        /// The symptom that an on-call engineer would see. Incidents are grouped by it.
         symptom: Text = "";
-        /// The system of the report, with its version.
+        /// The affected system and its version.
         system: Text = "";
-        /// The report's address.
+        /// The URL of the report.
         source: Text = "";
-        /// What the report says happened, in a sentence or two.
+        /// What happened according to the report, in a sentence or two.
         reported: Text = "";
-        /// For how long, if the report says.
+        /// How long the incident lasted, if the report states it.
         lasted: Text = "";
-        /// The cure that was published.
+        /// The published fix.
         remedy: Text = "";
-        /// Where the scenario is not the report.
+        /// How the scenario differs from the reported incident.
         differs: Text = "";
     }
 }
 
 impl Incident {
-    /// The table, if the scenario has one.
+    /// Reads the `[incident]` table, if the scenario has one.
     pub fn read(r: &mut Reader<'_>) -> Option<Incident> {
         if !r.doc.has_table("incident") {
             return None;

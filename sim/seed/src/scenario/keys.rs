@@ -1,8 +1,8 @@
-//! Every key of a scenario, by the table in which it stands, with its sentence: what `explain` knows of
-//! them. Keys with one value say it themselves (`host::settings!`); lists and tables, which
-//! `Scenario::read` takes in by hand, are described here.
+//! The description of every scenario key, grouped by table, for `explain`. Single-valued keys are
+//! documented where `host::settings!` declares them. Lists and tables, which `Scenario::read`
+//! parses directly, are documented here.
 //!
-//! Left out: what nodes, loads, faults and machines take; their words say that.
+//! The parameters of nodes, workloads, faults and profiles are documented with their definitions.
 
 use host::settings::{Field, Settings};
 
@@ -22,7 +22,7 @@ fn keys(own: Vec<Field>, more: &[(&'static str, &'static str, &'static str)]) ->
     own.into_iter().chain(more.iter().map(one)).collect()
 }
 
-/// All tables of a scenario; the empty name is the head.
+/// Returns all tables of a scenario. The one with an empty name holds the top-level keys.
 pub fn tables() -> Vec<Table> {
     vec![
         ("", keys([Head::fields(), settings::head_fields()].concat(), HEAD)),
@@ -45,95 +45,141 @@ pub fn tables() -> Vec<Table> {
 type Keys = &'static [(&'static str, &'static str, &'static str)];
 
 const HEAD: Keys = &[
-    ("varies", "list of keys", "The keys in which its cure and its siblings may differ from it."),
-    ("sibling_of", "scenario", "The scenario beside which it stands, if it is no cure of it."),
+    (
+        "varies",
+        "list of keys",
+        "The keys in which this scenario's fix and sibling scenarios may differ from it.",
+    ),
+    (
+        "sibling_of",
+        "scenario",
+        "The scenario that this one is a variant of. Not needed if this one is its fix \
+         (`shows.cure`).",
+    ),
     (
         "claim_seeds",
         "count",
-        "Each claim is judged under the seeds from 0 up to this; 200 by default.",
+        "The number of seeds, starting at 0, used to judge each claim. The default is 200.",
     ),
     (
         "full",
         "table",
-        "What the load and the nodes of a model to scale have at `--set scale=1`: keys of the other tables, \
-         with other values.",
+        "For a scaled-down scenario: the workload and node settings that apply with `--set \
+         scale=1`. Its keys override those of the other tables.",
     ),
 ];
 const CLUSTER: Keys = &[
-    ("config", "table", "Settings of the node; `explain NODE` lists them."),
-    ("draw", "table", "Settings of the node with a list of values, of which each seed draws one."),
-    ("program", "text or list", "A command that runs on each host; short for the node `program`."),
+    ("config", "table", "The node's settings. `explain NODE` lists them."),
+    (
+        "draw",
+        "table",
+        "Node settings that vary by seed. Each has a list of values, from which every seed picks \
+         one.",
+    ),
+    (
+        "program",
+        "text or list",
+        "A command to run on each host. Shorthand for using the node `program`.",
+    ),
 ];
 const WORKLOAD: Keys = &[
-    ("kind", "workload", "Who asks for what; `explain KIND` has its other keys."),
+    ("kind", "workload", "The name of the client workload. `explain KIND` lists its other keys."),
     (
         "before",
         "on or off",
-        "It runs to its end before the other loads, the faults and the measures of clients begin: so a run \
-         starts with a long log, or a backlog.",
+        "Runs this workload to completion before the other workloads, the faults and the client \
+         metrics start. Use it to start a run with a long log or a backlog.",
     ),
 ];
 const SWARM: Keys = &[(
     "around",
     "list of keys",
-    "Settings that are timeouts: `lasts = \"around\"` draws how long a fault lasts from just below to just \
-     above one of them.",
+    "The keys of settings that are timeouts. A fault with `lasts = \"around\"` lasts a random \
+     time just below, at or above one of them.",
 )];
 const FAULT: Keys = &[(
     "when",
     "duration range",
-    "A time or range after the load has begun, or { event = WORD, nth = N, after = TIME }; with nth = \
-     \"each\" it strikes at every one, also while it still lasts, at most `times` if that is given. Or \
-     a condition, \"write_p99 > 100ms\": it strikes when that first holds of the load so far.",
+    "When the fault fires. Either a time or range after the load phase starts; or an event, \
+     { event = NAME, nth = N, after = TIME }; or a condition such as \"write_p99 > 100ms\", \
+     which fires the first time it holds for the load phase so far. With nth = \"each\" the \
+     fault fires at every occurrence of the event, even while it is still active, up to `times` \
+     if that is set.",
 )];
 const WHEN: Keys = &[
-    ("event", "word", "What the fault waits for; `list` names the events there are."),
-    ("on", "host", "Only events of this host count; without it, those of any."),
-    ("nth", "count", "The how manieth of these events it is; `each`: after every one of them."),
-    ("after", "duration", "How long after the event the fault acts; a range draws it."),
+    ("event", "name", "The event that triggers the fault. `list` shows all events."),
+    ("on", "host", "Counts only events on this host. By default, events on any host count."),
+    (
+        "nth",
+        "count",
+        "Which occurrence of the event triggers the fault (1 = first). `each` triggers it at \
+         every occurrence.",
+    ),
+    (
+        "after",
+        "duration",
+        "The delay between the event and the fault. A range gives a random delay.",
+    ),
 ];
 const CHECK: Keys = &[
-    ("always", "list of checks", "What has to hold at every moment."),
-    ("eventually", "list of checks", "What has to come about once everything is healed."),
+    ("always", "list of checks", "Invariants (safety checks) that must hold at all times."),
+    ("eventually", "list of checks", "Liveness checks that must pass after all faults are healed."),
     (
         "sometimes",
         "list of checks",
-        "What a sweep should see now and then; never is a failure of the sweep.",
+        "Situations that at least one seed of a sweep must reach. The sweep fails if none does.",
     ),
 ];
 const SHOWS: Keys = &[(
     "symptoms",
     "list",
-    "What a run has to show: \"MEASURE >= VALUE\", `<=` or `==`, or \"violates(CHECK)\": that check is then \
-     expected to fail.",
+    "The symptoms that a run must show: a comparison such as \"METRIC >= VALUE\" (also `<=` or \
+     `==`), or \"violates(CHECK)\" for a check that is expected to fail.",
 )];
 const MEASURE: Keys = &[(
     "columns",
-    "list of measures",
-    "What pages, sweeps and results print first, in this order.",
+    "list of metrics",
+    "The metrics that reports, sweeps and results print first, in this order.",
 )];
 const CLAIM: Keys = &[
-    ("report", "report", "The report that has the figure; `list` names them."),
-    ("row", "text", "The figure's name there, as constants have it in `fitted_on`."),
-    ("claim", "text", "What the report says, in one line."),
-    ("value", "figure", "What the report prints; `A -> B` for an order."),
-    ("measure", "measure", "Which measure of ours stands against it."),
+    (
+        "report",
+        "report",
+        "The published report that contains the figure. `list` shows all reports.",
+    ),
+    (
+        "row",
+        "text",
+        "The name of the figure in that report. Profile constants refer to it in `fitted_on`.",
+    ),
+    ("claim", "text", "The report's claim, in one line."),
+    ("value", "figure", "The figure as the report prints it. With `order`, write `A -> B`."),
+    ("measure", "metric", "The simulated metric to compare with the figure."),
     (
         "order",
-        "list of measures",
-        "Measures whose medians have to go the way the report's figures go.",
+        "list of metrics",
+        "Metrics whose medians must be in the same order as the report's figures.",
     ),
-    ("setting", "key", "The value in force that stands against it: an input."),
+    ("setting", "key", "The scenario key to compare with the figure, if the figure is an input."),
     (
         "role",
-        "word",
-        "On what our figure rests: predicted, fitted, charged, input or contradicted.",
+        "keyword",
+        "The basis of the simulated figure: predicted, fitted, charged, input or contradicted.",
     ),
-    ("provenance", "word", "Where the report has its figure from: measured, predicted or derived."),
+    (
+        "provenance",
+        "keyword",
+        "How the report obtained its figure: measured, predicted or derived.",
+    ),
     (
         "sized",
         "true or false",
-        "Whether it grows with the machine: a model to scale takes it times `scale`.",
+        "Whether the figure grows with the hardware. If so, a scaled-down scenario multiplies \
+         its result by `scale`.",
     ),
-    ("note", "text", "Why we miss, or where the system's own source says otherwise."),
+    (
+        "note",
+        "text",
+        "Why the simulation misses the figure, or where the system's source code contradicts it.",
+    ),
 ];

@@ -1,6 +1,7 @@
-//! `[[workload]]`: each load by its word, with its parameters checked against the word and the cluster.
-//! One that says `before` makes the state with which the run begins: a long log, a topic with a backlog.
-//! Left out: what a load does, which its word says.
+//! Reads the `[[workload]]` entries and validates their parameters against the workload's
+//! definition and the cluster. A workload with `before` creates the initial state of the run, such
+//! as a long log or a topic with a backlog. The behaviour of each workload is documented with its
+//! definition.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use crate::plan::is_node;
 use crate::registry::{Params, Registry};
 use crate::workload::{Before, Named, Workload};
 
-/// The loads, and whether any of them is dated.
+/// Returns the workloads, and whether any of them records wall-clock time.
 pub(super) fn read(
     r: &mut Reader<'_>,
     registry: &Registry,
@@ -31,9 +32,9 @@ pub(super) fn read(
             let words: Vec<&str> = registry.workloads.iter().map(|w| w.word).collect();
             let hint = match nearest(&kind, words.iter().copied()) {
                 Some(near) => format!("did you mean `{near}`?"),
-                None => format!("there are {}", words.join(", ")),
+                None => format!("available workloads: {}", words.join(", ")),
             };
-            r.problem(&format!("{section}.kind"), format!("no workload `{kind}`; {hint}"));
+            r.problem(&format!("{section}.kind"), format!("unknown workload `{kind}`; {hint}"));
             r.accept_below(&section);
             continue;
         };
@@ -44,7 +45,7 @@ pub(super) fn read(
             params.insert(name.to_string(), text.to_string());
             let is_host = word.fields.iter().any(|f| f.name == name && f.kind == Named::KIND);
             if is_host && !is_node(text, hosts) {
-                return Err(format!("no host `{text}`; hosts are n1 to n{hosts}"));
+                return Err(format!("unknown host `{text}`; the hosts are n1 to n{hosts}"));
             }
             word.takes(name, text)
         });
@@ -59,7 +60,11 @@ pub(super) fn read(
         }
     }
     if !out.is_empty() && out.iter().all(|workload| workload.comes_before()) {
-        r.problem("workload", "all loads come before; a scenario needs one that does not");
+        r.problem(
+            "workload",
+            "every workload sets `before`; a scenario needs at least one that runs in the load \
+             phase",
+        );
     }
     (out, dated)
 }

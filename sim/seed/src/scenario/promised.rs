@@ -1,7 +1,9 @@
-//! `[check]`: over what a run can fail. A scenario that names neither an `always` nor an `eventually` would
-//! pass whatever happens, so it has the checks that its node promises in every scenario; `show` lists them
-//! as defaults. An empty list, `always = []`, asks for none on purpose.
-//! Left out: promises of loads. A node without promises has none, and a run says that nothing was watched.
+//! Reads the `[check]` table, which lists the checks that can fail a run. A scenario that sets
+//! neither `always` nor `eventually` could never fail, so it gets its node's default checks, which
+//! `show` lists as defaults. An explicit empty list, `always = []`, turns these off.
+//!
+//! Workloads have no default checks. If the node has none either, the run's report notes that no
+//! check was enabled.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,18 +15,18 @@ use crate::check::CheckSettings;
 use crate::doc::{Effective, Reader};
 use crate::registry::{Property, Registry, unknown};
 
-/// A check that the scenario names.
+/// A check as it is listed in a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckUse {
-    /// As written: `leader_within(5s)`.
+    /// The full text, such as `leader_within(5s)`.
     pub text: String,
-    /// The check's word.
+    /// The name of the check.
     pub word: String,
-    /// What stands in parentheses.
+    /// The argument in parentheses, if any.
     pub argument: Option<String>,
 }
 
-/// Reads the checks that the scenario names, or that its node promises.
+/// Reads the scenario's checks, or its node's default checks.
 pub(super) fn checks(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> {
     let settings =
         settings::read(r, node, registry.node(node).and_then(|node| node.duration_jitter));
@@ -36,8 +38,8 @@ pub(super) fn checks(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec
     checks
 }
 
-/// Raises the default `settle` to the deadline of `leader_within`, which it would otherwise cut short. A
-/// `settle` that the scenario sets is kept.
+/// Raises the default `settle` to the deadline of `leader_within`, so that the run does not end
+/// before that deadline. An explicit `settle` is not changed.
 pub(super) fn extend_settle(r: &mut Reader<'_>, checks: &[CheckUse], settle: &mut Duration) {
     let deadlines = checks.iter().filter(|check| check.word == "leader_within");
     let longest = deadlines.filter_map(|check| parse_duration(check.argument.as_ref()?).ok()).max();
@@ -50,7 +52,7 @@ pub(super) fn extend_settle(r: &mut Reader<'_>, checks: &[CheckUse], settle: &mu
     }
 }
 
-/// `check.consistency` is checked by `consistent`, and overrides `linearizable`.
+/// Adds the check `consistent`, which verifies `check.consistency`, and removes `linearizable`.
 fn use_consistency(r: &mut Reader<'_>, registry: &Registry, checks: &mut Vec<CheckUse>) {
     const WORD: &str = "consistent";
     if registry.check(WORD).is_none() {
@@ -60,7 +62,7 @@ fn use_consistency(r: &mut Reader<'_>, registry: &Registry, checks: &mut Vec<Che
     checks.push(CheckUse { text: WORD.to_string(), word: WORD.to_string(), argument: None });
 }
 
-/// Reports the first setting that a check refuses.
+/// Reports the first error from configuring the checks with `settings`.
 fn validate(
     r: &mut Reader<'_>,
     registry: &Registry,
@@ -76,7 +78,7 @@ fn validate(
     }
 }
 
-/// The checks in the lists of `[check]`, or the node's promises.
+/// Returns the checks in the lists of `[check]`, or the node's default checks.
 fn listed(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> {
     let mut out: Vec<CheckUse> = Vec::new();
     let mut promised = promises(r, registry, node);
@@ -94,11 +96,14 @@ fn listed(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> 
             match registry.check(&word) {
                 Some(known) if known.claim != claim => {
                     let right = known.claim.word();
-                    r.problem(&key, format!("`{word}` belongs to `{right}`"));
+                    r.problem(
+                        &key,
+                        format!("`{word}` is in the wrong list; move it to `check.{right}`"),
+                    );
                 }
                 Some(known) => match (known.make)(argument.as_deref()) {
                     Ok(_) if out.iter().any(|c| c.word == word) => {
-                        r.problem(&key, format!("`{word}` stands here twice"));
+                        r.problem(&key, format!("`{word}` is listed twice"));
                     }
                     Ok(_) => out.push(CheckUse { text, word, argument }),
                     Err(why) => r.problem(&key, why),
@@ -113,7 +118,7 @@ fn listed(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> 
     out
 }
 
-/// A check as it is written: its word, and what stands in parentheses.
+/// Splits a check as written into its name and its argument in parentheses.
 fn split(text: &str) -> (String, Option<String>) {
     match text.strip_suffix(')').and_then(|t| t.split_once('(')) {
         Some((word, argument)) => (word.to_string(), Some(argument.to_string())),
@@ -121,8 +126,8 @@ fn split(text: &str) -> (String, Option<String>) {
     }
 }
 
-/// What the node promises, by kind of claim, where the scenario asks for nothing over which a run can fail.
-/// An empty list asks for nothing on purpose.
+/// Returns the node's default checks, by list name. The result is empty if the scenario sets
+/// `always` or `eventually`, even to an empty list.
 fn promises(
     r: &Reader<'_>,
     registry: &Registry,

@@ -1,6 +1,6 @@
 //! Scenario keys that are stored only in `Scenario::effective`: `duration_jitter`, and `model`,
-//! `consistency` and `final_fault` of `[check]`. An omitted key is not listed among the values in force, so
-//! it does not change the hash of a scenario.
+//! `consistency` and `final_fault` of `[check]`. An omitted key is not listed among the effective
+//! values, so it does not change the hash of a scenario.
 
 use host::settings::{Field, Setting, Settings, Text};
 use host::unit::Ratio;
@@ -9,25 +9,28 @@ use crate::check::{CheckSettings, FinalFault};
 use crate::doc::{Effective, Reader};
 
 host::settings! {
-    /// What happens to all nodes at once, before clients read back.
+    /// The fault injected into all nodes simultaneously before clients read their data back.
     pub enum FinalFaultWord { PowerLoss = "power_loss", Crash = "crash", Nothing = "none" }
 
     /// The keys in `[check]`.
     pub struct CheckKeys {
-        /// What the operations that clients print mean: a model of `judge`, such as `cas-register`, `set`
-        /// or `list-append`. By default it is inferred from the operations.
+        /// The data model of the operations that clients print: one of the `judge` models, such as
+        /// `cas-register`, `set` or `list-append`. By default it is inferred from the operations.
         model: Text = "";
-        /// What the system promises: `linearizable`, `serializable`, `snapshot-isolation`, `read-committed`
-        /// or `eventual`. Setting it adds the check `consistent`, which replaces `linearizable`.
+        /// The consistency level to check: `linearizable`, `serializable`, `snapshot-isolation`,
+        /// `read-committed` or `eventual`. Setting it adds the check `consistent`, which replaces
+        /// `linearizable`.
         consistency: Text = "";
-        /// What happens to all nodes at once before clients read back: `power_loss`, `crash` or `none`.
+        /// The fault injected into all nodes simultaneously before clients read their data back:
+        /// `power_loss`, `crash` or `none`.
         final_fault: FinalFaultWord = "power_loss";
     }
 
     /// The keys at the top level.
     pub struct HeadKeys {
-        /// Each seed lengthens `duration` by up to this share, so that the load does not always end at the
-        /// same point of a periodic flush. The default for programs is 25%.
+        /// Each seed lengthens `duration` by a random amount up to this percentage, so that the
+        /// load phase does not always end at the same point of a periodic flush. The default for
+        /// programs is 25%.
         duration_jitter: Ratio = "0%";
     }
 }
@@ -53,7 +56,7 @@ pub(super) fn check_settings(values: &[Effective]) -> CheckSettings {
     CheckSettings { model, consistency, final_fault, is_default }
 }
 
-/// The share by which a seed may lengthen the load.
+/// The maximum fraction by which a seed may lengthen the load phase.
 pub(super) fn duration_jitter(values: &[Effective]) -> Ratio {
     setting(values, DURATION_JITTER).unwrap_or(Ratio(0))
 }
@@ -63,7 +66,8 @@ fn setting<S: Setting>(values: &[Effective], key: &str) -> Option<S> {
     S::parse(&value.value, "").ok()
 }
 
-/// Validates the keys and lists those that are set. `node_jitter` is the node's default, if it has one.
+/// Validates the keys and adds those that are set to the effective values. `node_jitter` is the
+/// node's default `duration_jitter`, if it has one.
 pub(super) fn read(r: &mut Reader<'_>, node: &str, node_jitter: Option<&str>) -> CheckSettings {
     read_present::<HeadKeys>(r, "");
     read_present::<CheckKeys>(r, "check");

@@ -1,27 +1,29 @@
-//! Siblings: scenarios that are the same but for a few keys, as an illness and its cure. What says what a
-//! scenario is and how it is judged (its title, its checks, what it shows, what it claims) does not count,
-//! for it changes nothing of what happens. Another machine is one difference and not a hundred constants.
-//! Left out: differences that cannot matter, such as a setting that no node of the scenario reads.
+//! Compares sibling scenarios, which differ in only a few keys, such as a failure and its fix. Keys
+//! that describe or judge a scenario (title, checks, symptoms, claims) are ignored, because they do
+//! not affect the run. A different profile counts as one difference, not one per constant.
+//!
+//! Differences that cannot matter, such as a setting that no node of the scenario reads, are still
+//! reported.
 
 use std::collections::BTreeMap;
 
 use super::Scenario;
 
-/// Keys that say what a scenario is and how it is judged, not what happens in it.
+/// Keys and key prefixes that describe or judge a scenario but do not affect its runs.
 const ABOUT: [&str; 7] = ["title", "about", "like", "shows.", "measure.", "ci.", "check."];
 
 /// A key in which two scenarios differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// The key.
+    /// The full name of the key.
     pub key: String,
-    /// Its value in the first; `None` if it has none.
+    /// Its value in the first scenario, or `None` if it is not set there.
     pub here: Option<String>,
-    /// Its value in the second.
+    /// Its value in the second scenario, or `None` if it is not set there.
     pub there: Option<String>,
 }
 
-/// Where two scenarios differ, by key.
+/// Returns the differences between two scenarios, sorted by key.
 pub fn differences(a: &Scenario, b: &Scenario) -> Vec<Difference> {
     let values = |s: &Scenario| -> BTreeMap<String, String> {
         s.effective.iter().map(|e| (e.key.clone(), e.value.clone())).collect()

@@ -1,7 +1,8 @@
-//! `[swarm]` and `[tolerates]`: what bounds the storm of a scenario as a whole. Which kinds of faults are off
-//! in a seed and about which timeouts outages are drawn; and how many hosts may be harmed for good, so that
-//! an alarm is never a legitimate loss.
-//! Left out: bounds for single lines, which each `[[fault]]` has itself.
+//! The `[swarm]` and `[tolerates]` tables, which constrain a scenario's faults as a whole.
+//! `[swarm]` disables random kinds of faults in each seed and names the timeouts for
+//! `lasts = "around"`. `[tolerates]` limits how many hosts may be corrupted permanently, so that a
+//! check never reports an unavoidable data loss. Limits on a single fault are in its `[[fault]]`
+//! entry.
 
 use std::borrow::Cow;
 
@@ -14,31 +15,35 @@ use crate::plan::Swarm;
 use crate::registry::near;
 
 host::settings! {
-    /// What `[swarm]` may say besides its list.
+    /// The keys of `[swarm]` other than `around`.
     pub struct SwarmHead {
-        /// The share of seeds in which a kind of fault is off, for each kind.
+        /// The probability that a seed disables a kind of fault. Each kind is decided
+        /// independently.
         kinds_off: Ratio = "0%";
     }
 
-    /// How many hosts may be harmed for good, so that an alarm is never a legitimate loss.
+    /// Limits on how many hosts may be corrupted permanently, so that a check never reports an
+    /// unavoidable data loss.
     pub struct ToleranceHead {
-        /// Hosts whose durable bytes may be destroyed such that checksums notice: a number, or `minority`.
+        /// How many hosts may have durable data corrupted in a way that checksums detect: a number,
+        /// or `minority`.
         damages: Text = "minority";
-        /// Hosts that may forget durable bytes without a trace.
+        /// How many hosts may lose durable data undetectably.
         forgets: u64 = "0", "0..64";
     }
 }
 
-/// What `[tolerates]` was called; it still reads.
+/// The former name of `[tolerates]`, which is still accepted.
 const FORMERLY: &str = "atlas";
 
-/// A key by its name of today.
+/// Translates a key under the legacy table `atlas` to its name under `tolerates`. Other keys are
+/// returned unchanged.
 pub fn today(key: &str) -> String {
     let rest = key.strip_prefix(FORMERLY).filter(|rest| rest.starts_with('.'));
     rest.map_or_else(|| key.to_string(), |rest| format!("tolerates{rest}"))
 }
 
-/// The document with today's names.
+/// Returns the document with legacy keys renamed to their current names.
 pub(super) fn renamed(doc: &Doc) -> Cow<'_, Doc> {
     if !doc.has_table(FORMERLY) {
         return Cow::Borrowed(doc);
@@ -46,7 +51,7 @@ pub(super) fn renamed(doc: &Doc) -> Cow<'_, Doc> {
     let mut new = doc.clone();
     new.forget(FORMERLY);
     for key in doc.keys().filter(|key| today(key) != **key) {
-        new.derive(&today(key), doc.get(key).expect("one of its keys").clone());
+        new.derive(&today(key), doc.get(key).expect("the key comes from this document").clone());
     }
     Cow::Owned(new)
 }
@@ -57,24 +62,31 @@ impl ToleranceHead {
         let damages = match self.damages.0.as_str() {
             "minority" => Tolerance::minority(nodes),
             text => text.parse().ok().filter(|n| *n <= nodes).ok_or_else(|| {
-                format!("`{text}` is not `minority`, nor a number of hosts from 0 to {nodes}")
+                format!(
+                    "`{text}` is not valid; expected `minority` or a number of hosts from 0 to \
+                     {nodes}"
+                )
             })?,
         };
         if self.forgets > nodes as u64 {
-            return Err(format!("forgets = {}: there are {nodes} hosts", self.forgets));
+            return Err(format!(
+                "`forgets = {}` exceeds the number of hosts ({nodes})",
+                self.forgets
+            ));
         }
         Ok(Tolerance::new(damages, self.forgets as usize))
     }
 }
 
-/// `around` names settings whose values, both ends of those that are ranges, are timeouts.
+/// Reads `[swarm]`. Each key in `around` names a setting whose value is a timeout. A range
+/// contributes both of its bounds.
 pub(super) fn swarm(r: &mut Reader<'_>) -> Swarm {
     let head: SwarmHead = r.settings("swarm", "");
     let mut around = Vec::new();
     for key in r.many("swarm", "around") {
         let Some(value) = r.effective.iter().find(|e| e.key == key).map(|e| e.value.clone()) else {
             let hint = near(&key, r.effective.iter().map(|e| e.key.as_str()));
-            r.problem("swarm.around", format!("no value `{key}` stands above{hint}"));
+            r.problem("swarm.around", format!("no setting `{key}` at the top level or in the profile, cluster or workloads{hint}"));
             continue;
         };
         match parse_span(&value) {

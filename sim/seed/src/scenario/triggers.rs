@@ -1,6 +1,6 @@
-//! Validates fault triggers against the scenario's node and workloads. `when = { event = WORD }` can only
-//! fire if the simulator, the node or one of the workloads records that event; the events of other kinds of
-//! nodes never occur.
+//! Validates fault triggers against the scenario's node and workloads. `when = { event = NAME }`
+//! can only fire if the simulator, the node or one of the workloads records that event. The events
+//! of other kinds of nodes never occur.
 
 use crate::doc::Reader;
 use crate::plan::WhenSpec;

@@ -1,4 +1,5 @@
-//! The conformance suite on the simulated backend: two hosts whose node only tells the bench who it is.
+//! Runs the conformance suite on the simulated backend. The node on each of the two hosts only
+//! registers its `Host` with the test bench.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -55,7 +56,7 @@ impl Bench for SimBench {
         Some(Arc::new(SimWay(self.addr("n2", port))))
     }
 
-    /// Virtual time has no excuse: madsim's own floor of a millisecond would be found.
+    /// Virtual time is precise, so the slack is small enough to detect madsim's 1 ms minimum sleep.
     fn sleep_slack(&self) -> Duration {
         Duration::from_micros(200)
     }
@@ -65,7 +66,7 @@ impl Bench for SimBench {
     }
 }
 
-/// The link between the two hosts, whatever the port.
+/// The link between the two hosts. Partitioning it affects all ports.
 struct SimWay(Addr);
 
 impl Way for SimWay {
@@ -118,11 +119,11 @@ fn check(case: &'static Case, seed: u64) -> Result<(), String> {
         .lock()
         .unwrap()
         .take()
-        .unwrap_or_else(|| Err(format!("never ended: {:?}", outcome.violations)))
+        .unwrap_or_else(|| Err(format!("the case never finished: {:?}", outcome.violations)))
 }
 
 #[test]
-fn the_simulated_arm_keeps_every_promise() {
+fn simulated_backend_passes_the_conformance_suite() {
     let broken: Vec<String> = CASES
         .iter()
         .flat_map(|case| (0..5).map(move |seed| (case, seed)))

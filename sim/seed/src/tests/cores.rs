@@ -1,4 +1,4 @@
-//! Hosts that share the cores of one machine wait for each other, and for nobody who stands still or is gone.
+//! Hosts that share CPU cores compete for them, and a paused or crashed host does not occupy any.
 
 use std::time::Duration;
 
@@ -11,8 +11,9 @@ const SHARED: &str = "[cores]\nvalue = \"1\"\n[processors]\nvalue = \"shared\"\n
                       origin = \"o\"\nfitted_on = []\n";
 const BEGIN_NS: u64 = 100_000_000;
 
-/// When 20 ms of work were done on each of two hosts that begin together, in ms since then, by host. One more
-/// thread of the first does something to the world 5 ms later, and something else after 50 ms.
+/// Starts 20 ms of CPU work on two hosts simultaneously, and returns each host's name and
+/// completion time in ms. Another thread on the first host applies `after_5` to the world after 5
+/// ms and `after_50` after 50 ms.
 fn done(constants: &str, after_5: fn(&mut World), after_50: fn(&mut World)) -> Vec<(String, u64)> {
     let node = move |host: Host, told: super::Told<(String, u64)>| async move {
         let clock = host.clock();
@@ -43,7 +44,7 @@ fn done(constants: &str, after_5: fn(&mut World), after_50: fn(&mut World)) -> V
 }
 
 #[test]
-fn hosts_take_turns_at_shared_cores_alone() {
+fn hosts_compete_for_cores_only_when_shared() {
     let own = done("", |_| (), |_| ());
     assert!(own.len() == 2 && own.iter().all(|(_, ms)| *ms <= 21), "{own:?}");
     let shared = done(SHARED, |_| (), |_| ());
@@ -51,13 +52,13 @@ fn hosts_take_turns_at_shared_cores_alone() {
 }
 
 #[test]
-fn who_stands_still_leaves_the_cores_to_others_and_goes_on_later() {
+fn paused_host_frees_shared_cores_and_resumes_later() {
     let both = done(SHARED, |world| world.pause(1, 0), |world| world.resume(1));
     assert!(both[0].1 <= 26 && (60..=72).contains(&both[1].1), "{both:?}");
 }
 
 #[test]
-fn who_dies_leaves_them_for_good() {
+fn crashed_host_frees_shared_cores() {
     let mut one = done(
         SHARED,
         |world| {
@@ -65,7 +66,7 @@ fn who_dies_leaves_them_for_good() {
         },
         |_| (),
     );
-    // The heal restarts n2 much later.
+    // The heal phase restarts n2 much later.
     one.retain(|(_, ms)| *ms < 1000);
     assert!(one.len() == 1 && one[0].1 <= 26, "{one:?}");
 }

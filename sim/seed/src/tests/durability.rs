@@ -1,5 +1,5 @@
-//! What a power loss leaves, seen through the seam: a node writes, syncs some of it, loses power, and reads
-//! after its next boot. A crash of the process alone loses nothing.
+//! Durability as seen through the host interface. A node writes data, fsyncs part of it, loses
+//! power, and reads it back after rebooting. A process crash alone loses nothing.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const WAL: Class = Class("wal");
 const SYNCED: u64 = 10_000;
 const UNSYNCED: u64 = 6_000;
 
-/// Ends the host's boot and starts the next.
+/// Restarts the host after a power loss or, if `power_loss` is false, after a process crash.
 fn reboot(power: bool) {
     act(|world| {
         if power {
@@ -36,7 +36,7 @@ async fn write(host: &Host) -> std::io::Result<()> {
     nameless.sync(WAL).await
 }
 
-/// (length of `kept`, whether `nameless` is there) after the reboot.
+/// Returns the length of the file `kept`, and whether the file `nameless` exists, after the reboot.
 fn after(power: bool, seed: u64) -> (u64, bool) {
     let found = told(("2s", 1, seed, ""), move |host: Host, told| async move {
         let names = host.disk().list("").await?;
@@ -48,32 +48,38 @@ fn after(power: bool, seed: u64) -> (u64, bool) {
             let len = file.len().await?;
             let data = file.read_at(0, len).await?.to_bytes();
             assert!(data[..SYNCED as usize].iter().all(|b| *b == 1));
-            assert!(data[SYNCED as usize..].iter().all(|b| *b == 2), "nothing is invented");
+            assert!(
+                data[SYNCED as usize..].iter().all(|b| *b == 2),
+                "only written data may appear"
+            );
             let nameless = names.iter().any(|n| n == "nameless");
             told.lock().unwrap().push((len, nameless));
         }
         host.clock().sleep(Duration::from_secs(3600)).await;
         Ok(())
     });
-    *found.first().expect("the node came back")
+    *found.first().expect("the node restarted")
 }
 
 #[test]
-fn a_crash_loses_nothing() {
+fn process_crash_loses_no_data() {
     assert_eq!(after(false, 0), (SYNCED + UNSYNCED, true));
 }
 
 #[test]
-fn a_power_loss_keeps_what_was_synced_and_a_part_of_the_rest() {
+fn power_loss_keeps_fsynced_data_and_a_prefix_of_the_rest() {
     let all: Vec<(u64, bool)> = (0..40).map(|seed| after(true, seed)).collect();
     assert!(all.iter().all(|(len, _)| (SYNCED..=SYNCED + UNSYNCED).contains(len)), "{all:?}");
-    assert!(all.iter().any(|(len, _)| *len == SYNCED), "sometimes all of it is lost");
+    assert!(all.iter().any(|(len, _)| *len == SYNCED), "some seeds lose all unsynced data");
     let torn = |len: u64| len > SYNCED && len < SYNCED + UNSYNCED;
-    assert!(all.iter().any(|(len, _)| torn(*len)), "sometimes it is torn");
-    assert!(all.iter().any(|(_, nameless)| !nameless), "an unsynced name may be lost");
+    assert!(all.iter().any(|(len, _)| torn(*len)), "some seeds keep part of the unsynced data");
+    assert!(
+        all.iter().any(|(_, nameless)| !nameless),
+        "a file can vanish if its directory was not fsynced"
+    );
 }
 
-/// Leaves a word when its boot ends.
+/// Leaves a value in memory for the next boot when it is dropped.
 struct Leaves(Host);
 
 impl Drop for Leaves {
@@ -83,7 +89,7 @@ impl Drop for Leaves {
 }
 
 #[test]
-fn what_a_boot_leaves_in_memory_goes_with_the_power() {
+fn inherited_memory_survives_a_crash_but_not_a_power_loss() {
     for power in [false, true] {
         let found = told(("2s", 1, 0, ""), move |host: Host, told| async move {
             let boots = {

@@ -18,7 +18,7 @@ fn world_now() -> Duration {
     Duration::from_nanos(act(|world| world.now()))
 }
 
-/// The outcome of two hosts that run `node`, with a client that waits forever.
+/// Runs `node` on two hosts, with a client that waits forever.
 fn try_run<F>(node: fn(Host) -> F) -> Result<Outcome, String>
 where
     F: Future<Output = io::Result<()>> + Send + 'static,
@@ -38,13 +38,13 @@ fn tick(name: String, told: Told<(String, Duration)>) {
     });
 }
 
-/// The number of reports of that name between two times in milliseconds.
+/// Counts the reports from `name` between two times in milliseconds.
 fn count(ticks: &[(String, Duration)], name: &str, (from, to): (u32, u32)) -> usize {
     ticks.iter().filter(|(of, at)| of == name && (from * MS..to * MS).contains(at)).count()
 }
 
 #[test]
-fn sleeps_follow_madsims_rules_and_its_clock_is_the_worlds() {
+fn sleep_follows_madsim_rules_and_clocks_agree() {
     for spawned in [false, true] {
         let slept = told(("1s", 2, 0, ""), move |host, told| async move {
             let sleeper = async move {
@@ -78,7 +78,7 @@ fn sleeps_follow_madsims_rules_and_its_clock_is_the_worlds() {
 }
 
 #[test]
-fn tasks_pause_with_their_host_and_no_other() {
+fn pausing_a_host_pauses_only_its_tasks() {
     let ticks = told(("1s", 2, 0, ""), |host, told| async move {
         tick(host.name().to_string(), told);
         if host.name() == "n1" {
@@ -103,7 +103,7 @@ impl Drop for SpawnOnDrop {
 }
 
 #[test]
-fn tasks_die_with_their_host_even_if_it_is_paused() {
+fn crash_kills_tasks_even_on_a_paused_host() {
     for (seed, paused) in (0..8).map(|seed| (seed, seed % 2 == 0)) {
         let ticks = told(("1s", 2, seed, ""), move |host, told| async move {
             let boot = act(|world| world.env.hosts[1].boot());
@@ -146,7 +146,7 @@ fn no_task_outlives_its_run() {
 }
 
 #[test]
-fn a_panic_in_a_task_is_a_panic_of_its_host() {
+fn task_panic_is_attributed_to_its_host() {
     let outcome = try_run(|host| async move {
         spawn(async move {
             sleep(5 * MS).await;
@@ -161,7 +161,7 @@ fn a_panic_in_a_task_is_a_panic_of_its_host() {
 }
 
 #[test]
-fn a_task_that_never_waits_is_a_livelock() {
+fn task_that_never_waits_is_a_livelock() {
     let spins = try_run(|_| async {
         spawn(async {
             loop {
@@ -184,10 +184,10 @@ fn a_task_that_never_waits_is_a_livelock() {
 }
 
 #[test]
-fn waiting_for_a_madsim_timer_is_no_deadlock() {
+fn waiting_for_a_madsim_timer_is_not_a_deadlock() {
     let class = |outcome: Result<Outcome, String>| outcome.unwrap().class;
     assert_eq!(class(try_run(|_| pending())), Some(Class::Deadlock));
-    // It outlasts the run.
+    // This sleep outlasts the run.
     let sleeper = |_| async {
         sleep(Duration::from_secs(3600)).await;
         Ok(())
@@ -219,13 +219,13 @@ fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
             if spawned { spawn(call(host, api)).await? } else { call(host, api).await }
         }));
         let error = run(&scenario(registry, &waits("2s", 2)), registry, &Options::seed(1)).err();
-        let error = error.unwrap_or_else(|| panic!("{api} has a verdict"));
+        let error = error.unwrap_or_else(|| panic!("{api} did not cause an error"));
         assert!(error.contains(api) && error.contains("not supported"), "{api}: {error}");
     }
 }
 
 #[test]
-fn the_seed_alone_decides_random_numbers_task_order_and_select() {
+fn seed_determines_random_numbers_task_order_and_select() {
     let choices = |seed| {
         told(("10ms", 3, seed, ""), |_, told: Told<(u64, bool)>| async move {
             for _ in 0..10 {
@@ -247,7 +247,7 @@ fn the_seed_alone_decides_random_numbers_task_order_and_select() {
 }
 
 #[test]
-fn a_node_that_only_draws_from_madsim_keeps_its_schedule() {
+fn using_madsim_rng_does_not_change_the_schedule() {
     let digest = |draws: u32| {
         let node = move |host: Host, _| async move {
             loop {

@@ -1,5 +1,5 @@
-//! The kernel under nodes made for the purpose: the conformance suite on the simulated backend, and every
-//! verdict of the machinery, each reached by a node that deserves it.
+//! Tests of the simulator core with purpose-built nodes: the conformance suite on the simulated
+//! backend, and a node that provokes each verdict.
 
 mod conformance;
 mod cores;
@@ -26,7 +26,8 @@ use crate::shared::Plugin;
 use crate::workload::{Client, ClientFuture, Load, Workload};
 use crate::world::World;
 
-/// A load of one client that does nothing but end, or never ends.
+/// A workload whose one client performs a single dummy operation and then finishes or waits
+/// forever.
 #[derive(Clone, Copy)]
 struct Idle {
     ends: bool,
@@ -56,7 +57,7 @@ impl Load for Idle {
     }
 }
 
-/// A vocabulary with one node.
+/// Returns a registry with one node, `subject`, that runs `run`.
 fn registry<F, R>(run: R) -> Registry
 where
     F: Future<Output = std::io::Result<()>> + Send + 'static,
@@ -84,7 +85,7 @@ fn scenario(registry: &Registry, text: &str) -> Arc<Scenario> {
     on_machine(registry, text, "")
 }
 
-/// A scenario on a machine of which some constants are these.
+/// Parses a scenario whose profile is overridden by the TOML in `constants`.
 fn on_machine(registry: &Registry, text: &str, constants: &str) -> Arc<Scenario> {
     let text = format!("title = \"t\"\nprofile = \"p\"\n{text}");
     let mut doc = Doc::parse("test.toml", &text, "").unwrap();
@@ -103,11 +104,11 @@ fn outcome(registry: Registry, text: &str, seed: u64) -> Outcome {
     run(&scenario, registry, &Options::seed(seed)).unwrap()
 }
 
-/// What nodes tell their test.
+/// The values that nodes report to their test.
 type Told<T> = Arc<Mutex<Vec<T>>>;
 
-/// All that a node tells, on each of so many hosts and in each of its boots, under a load that only waits and
-/// on a machine of which some constants are these.
+/// Runs `node` on `hosts` hosts under an idle workload, and returns the values that it reported in
+/// all boots. `constants` overrides parts of the profile.
 fn told<T, F>(
     (duration, hosts, seed, constants): (&str, u64, u64, &str),
     node: impl Fn(Host, Told<T>) -> F + Clone + Send + Sync + 'static,
@@ -131,7 +132,7 @@ fn waits(duration: &str, hosts: u64) -> String {
     )
 }
 
-/// Does something to the world from within a node.
+/// Runs a closure on the world from within a node, and wakes the engine.
 fn act<T>(act: impl FnOnce(&mut World) -> T) -> T {
     let shared = *madsim::plugin::simulator::<Plugin>().shared;
     let mut world = shared.world();
@@ -140,7 +141,7 @@ fn act<T>(act: impl FnOnce(&mut World) -> T) -> T {
     done
 }
 
-/// Ends a host's process, and starts it again.
+/// Crashes a host's process and restarts it.
 fn reboot(world: &mut World, host: usize) {
     world.crash(host);
     world.boot(host);

@@ -1,4 +1,5 @@
-//! What is said of faults that did nothing: each reason once, and none where a fault had an effect.
+//! Tests of the reasons reported for faults that had no effect, and of faults that fire at every
+//! occurrence of an event.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use crate::plan::Plan;
 use crate::registry::{NoParams, Registry, fault};
 use crate::run::{Options, leak, run};
 
-/// Ends the process, alone or with the power, or empties the disk, which `[tolerates]` has to allow.
+/// A test fault: a process crash, a power loss with torn writes, or a disk wipe (which
+/// `[tolerates]` must allow).
 enum Harm {
     Crash,
     Tear,
@@ -57,7 +59,7 @@ fn vocabulary() -> Registry {
     Registry { faults, ..registry(node) }
 }
 
-/// Three hosts under a second of load, with these faults.
+/// Returns a scenario with three hosts, one second of load and the given faults.
 fn text(faults: &[&str]) -> String {
     waits("1s", 3) + &faults.concat()
 }
@@ -67,7 +69,7 @@ fn one(kind: &str, rest: &str) -> String {
 }
 
 #[test]
-fn a_fault_that_did_nothing_says_why() {
+fn ineffective_fault_reports_its_reason() {
     let registry = leak(vocabulary());
     let idle = |faults: &[String]| {
         let scenario = scenario(registry, &text(&[&faults.concat()]));
@@ -80,14 +82,18 @@ fn a_fault_that_did_nothing_says_why() {
     assert_eq!(idle(std::slice::from_ref(&crash)), []);
     assert_eq!(
         idle(&[one("wipe", "on = \"n2\"")]),
-        told("wipe", Why::Spared, "[tolerates] spares n2 (forgets = 0)")
+        told("wipe", Why::Spared, "skipped n2: over the [tolerates] limit (forgets = 0)")
     );
     assert_eq!(
         idle(&[one("wipe", "on = \"n2\""), "[tolerates]\nforgets = 1\n".to_string()]),
         [],
-        "the disk was empty, and the node went down with it"
+        "wiping an empty disk has an effect, because it stops the node"
     );
-    assert_eq!(idle(&[one("tear", "on = \"n2\"")]), [], "nothing was there to tear");
+    assert_eq!(
+        idle(&[one("tear", "on = \"n2\"")]),
+        [],
+        "a power loss has an effect even with nothing to tear"
+    );
     assert_eq!(
         idle(&[crash.clone(), one("tear", "on = \"n2\"\nwhen = \"200ms\"")]),
         told("tear", Why::Down, "n2 was down")
@@ -98,26 +104,29 @@ fn a_fault_that_did_nothing_says_why() {
     );
     assert_eq!(
         idle(&[one("crash", "on = \"leader\"")]),
-        told("crash", Why::Nobody, "`leader` meant nobody then")
+        told("crash", Why::Nobody, "`leader` matched no host at that time")
     );
     assert_eq!(
         idle(&[one("crash", "when = \"2s\"")]),
-        told("crash", Why::Late, "the load ended before it was due")
+        told("crash", Why::Late, "the load phase ended before it was due")
     );
     let after = |event: &str, nth: u64| {
         one("crash", &format!("on = \"n1\"\nwhen = {{ event = \"{event}\", nth = {nth} }}"))
     };
-    assert_eq!(idle(&[after("renamed", 1)]), told("crash", Why::NoEvent, "no renamed came"));
+    assert_eq!(
+        idle(&[after("renamed", 1)]),
+        told("crash", Why::NoEvent, "no renamed event occurred")
+    );
     let died = KernelEvent::Crashed { tasks: 1 }.word();
     assert_eq!(
         idle(&[crash, after(died, 4)]),
-        told("crash", Why::NoEvent, &format!("{died} #4 never came, only 1 did"))
+        told("crash", Why::NoEvent, &format!("{died} #4 never occurred (only 1 seen)"))
     );
 }
 
-/// Whoever boots is crashed again, after a time of its own.
+/// Every boot triggers another crash of that host, each with a separately sampled delay.
 #[test]
-fn a_line_strikes_at_each_occurrence_and_is_replayed() {
+fn each_trigger_fires_at_every_occurrence_and_replays() {
     let registry = leak(vocabulary());
     let first = one("crash", "on = \"n2\"\nwhen = \"50ms\"\nlasts = \"20ms\"");
     let ran = |when: &str, rest: &str, plan: Option<Plan>| {
@@ -135,14 +144,19 @@ fn a_line_strikes_at_each_occurrence_and_is_replayed() {
     assert!(apart.len() > 8, "each has its own delay: {apart:?}");
     assert!(strikes[2].trigger.starts_with("booted #3 + "), "{}", strikes[2].trigger);
     let struck = strikes.len() as u64 + 1;
-    // The last one may have been due after the load.
+    // The last repeat may have been due after the load phase ended.
     assert!(seen.faults[0].fired == struck && seen.faults[0].drawn <= struck + 1);
     let file = Plan::parse("plan.toml", &seen.plan().artifact(), registry, 3).unwrap();
     assert_eq!(ran(booted, lasts, Some(file)).digest, seen.digest);
 
     assert_eq!(ran(booted, &format!("times = 3\n{lasts}"), None).fired.len(), 4);
     let overlap = ran("event = \"crashed\", nth = \"each\"", "", None);
-    assert_eq!(overlap.fired.len(), 2, "who is down is not crashed again: {:?}", overlap.fired);
+    assert_eq!(
+        overlap.fired.len(),
+        2,
+        "a host that is down is not crashed again: {:?}",
+        overlap.fired
+    );
     let itself = ran("event = \"fault\", nth = \"each\"", "", None);
     assert_eq!(itself.class, Some(Class::Livelock), "{:?}", itself.violations);
 }

@@ -1,7 +1,8 @@
-//! A reset that is lost on a cut link must not leave its connection half-open for ever: whoever goes on
-//! sending is told again, by whatever arrives next at the end that is no more. A node that aborts while the
-//! way back is cut, and a peer that hears of it once the way is whole.
-//! Left out: who gives up by himself, which takes seconds (`link_half_open`).
+//! A TCP reset that is lost in a partition must not leave the connection half-open forever. The
+//! next message that reaches the closed end causes another reset. Here a node aborts a connection
+//! while the return path is partitioned, and its peer gets the reset after the path heals.
+//!
+//! Not tested here: the sender's own timeout, which takes seconds (`link_half_open`).
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use super::{act, told};
 
 const TALK: Class = Class("talk");
 
-/// Cuts or heals the way from the second host to the first.
+/// Heals or partitions the link from the second host to the first.
 fn way_back(whole: bool) {
     act(|w| {
         if whole {
@@ -33,7 +34,7 @@ async fn listen(host: &Host, at: &Addr) -> std::io::Result<()> {
     std::future::pending().await
 }
 
-/// How long a sender that goes on and on takes to learn that nobody listens any more.
+/// Sends repeatedly, and returns the time until a send fails.
 async fn talk(host: &Host, to: &Addr) -> std::io::Result<Duration> {
     let conn = host.net().dial(to, Duration::from_secs(1), Style::Stream).await?;
     let (mut tx, _rx) = conn.split();
@@ -45,7 +46,7 @@ async fn talk(host: &Host, to: &Addr) -> std::io::Result<Duration> {
 }
 
 #[test]
-fn a_lost_reset_is_sent_again() {
+fn lost_reset_is_sent_again() {
     let took = told(("1s", 2, 3, ""), |host: Host, told| async move {
         let second = Addr("n2:7000".to_string());
         if host.name() == "n2" {
@@ -56,7 +57,7 @@ fn a_lost_reset_is_sent_again() {
         told.lock().unwrap().push(took);
         std::future::pending().await
     });
-    let took = *took.first().expect("the sender was told");
+    let took = *took.first().expect("the sender received the reset");
     let least = Duration::from_millis(100);
     let most = Duration::from_millis(150);
     assert!(took >= least && took <= most, "{took:?}");

@@ -1,4 +1,5 @@
-//! What faults put on models comes off again: whatever overlaps, in whatever order it ends.
+//! Ending a fault undoes its effect on the models, however the faults overlap and in whatever order
+//! they end.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use crate::shared::Plugin;
 use crate::workload::{Urge, Urges};
 use crate::world::World;
 
-/// Faults at work under a line of the plan: what each is drawn from, how it begins, and how it ends.
+/// Defines the faults under test: for each, a strategy for its parameter and the calls that begin
+/// and end it.
 macro_rules! acts {
     (|$control:ident| $(
         $name:ident $(($value:ident: $kind:ty = $drawn:expr))? => $begin:expr, $end:expr;
@@ -57,11 +59,11 @@ acts! { |control|
     SlowDisk(factor: u64 = 2u64..2_000_000) => control.slow_disk(0, factor), control.unslow_disk(0);
     FullDisk(leaves: u64 = 0u64..1_000_000) =>
         control.fill_disk(0, Size(leaves)), control.unfill_disk(0);
-    // Twelve of them add up to less than half, so that the node's sleeps end within the load.
+    // Twelve drifts add up to less than 50%, so the node's sleeps finish within the load phase.
     Drift(ppm: i64 = -40_000i64..40_000) => control.drift_clock(0, ppm), control.undrift_clock(0);
     Step(ns: i64 = -1i64 << 45..1 << 45) => control.step_clock(0, ns), control.unstep_clock(0);
     Strobe(ns: i64 = -1i64 << 45..1 << 45) => control.strobe_clock(0, ns), control.unstep_clock(0);
-    // On the other host, for the node of this one sleeps.
+    // Applied to the other host, because the node on host 0 needs its timers.
     Stop => control.stop_clock(1), control.unstop_clock(1);
     Sleep => control.stop_timers(1), control.start_timers(1);
     Coarse(ns: u64 = 1u64..2_000_000) => control.coarsen_clock(0, ns), control.uncoarsen_clock(0);
@@ -72,14 +74,15 @@ acts! { |control|
         control.urge(CLIENT, Urge::Hurry { within: Duration::from_nanos(ns) }), control.calm();
 }
 
-/// The host of the only client, after the two nodes.
+/// The index of the only client host, which follows the two nodes.
 const CLIENT: usize = 2;
 
-/// What the models are set to.
+/// The model parameters that faults can change.
 #[derive(Debug, PartialEq)]
 struct Setting {
     link: (u64, Ratio, Option<Rate>),
-    /// Cut, cut or held, somebody not heard; entries for single frames.
+    /// (partitioned, partitioned or held, some node is unreachable from another, number of
+    /// per-message faults).
     silent: (bool, bool, bool, usize),
     reads_slowly: bool,
     speed: u32,
@@ -123,8 +126,8 @@ fn setting(world: &mut World) -> Setting {
     }
 }
 
-/// Runs `acts`, each from its begin to its end, `order` deciding what comes next; returns what the
-/// models were set to before, in the middle and after.
+/// Begins and ends every fault in `faults`, interleaved according to `order`. Returns the model
+/// state before the first begins, after the last begins, and after all have ended.
 fn settings(acts: Vec<Act>, order: Vec<usize>) -> Vec<Setting> {
     told(("500ms", 2, 1, ""), move |host: Host, told| {
         let acts = acts.clone();
@@ -165,17 +168,17 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
-    fn overlapping_faults_leave_the_models_as_they_were(
+    fn models_are_restored_after_overlapping_faults(
         acts in prop::collection::vec(act(), 1..12), order in prop::collection::vec(0usize..64, 12),
     ) {
         let found = settings(acts, order);
-        prop_assert_eq!(found.len(), 3, "the node did not come to its end");
+        prop_assert_eq!(found.len(), 3, "the node did not finish");
         prop_assert_eq!(&found[2], &found[0]);
     }
 }
 
 #[test]
-fn what_overlaps_adds_up_or_the_worst_counts() {
+fn overlapping_faults_add_up_or_the_worst_applies() {
     let acts = vec![
         Act::SlowLink((5, 900)),
         Act::SlowLink((7, 0)),

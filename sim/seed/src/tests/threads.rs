@@ -1,4 +1,4 @@
-//! What becomes of a blocked thread when its task is cancelled, gives up, stands still or dies.
+//! Tests of a blocked thread whose task is cancelled, times out, is paused or is killed.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,7 +11,8 @@ fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
-/// Tells the milliseconds of its polls since `origin`, which is when the node's second task starts.
+/// Records the time of each of its polls, in milliseconds since `origin`, which is when the node's
+/// second task starts.
 async fn observe(host: Host, polls: Told<u64>, origin: host::Mono) {
     loop {
         polls.lock().unwrap().push(host.clock().now().since(origin).as_millis() as u64);
@@ -19,8 +20,8 @@ async fn observe(host: Host, polls: Told<u64>, origin: host::Mono) {
     }
 }
 
-/// Runs a node whose task `blocks` shares a thread with the observer; returns the observer's polls of
-/// all boots.
+/// Runs a node on which the task `blocks` shares a thread with the observer. Returns the observer's
+/// poll times from all boots.
 fn polls_beside<F>(blocks: impl Fn(Host, u32) -> F + Clone + Send + Sync + 'static) -> Vec<u64>
 where
     F: Future<Output = ()> + Send + 'static,
@@ -44,13 +45,13 @@ where
     })
 }
 
-/// Polls strictly between two moments.
+/// Counts the polls strictly between `low` and `high`.
 fn between(polls: &[u64], low: u64, high: u64) -> usize {
     polls.iter().filter(|at| **at > low && **at < high).count()
 }
 
 #[test]
-fn a_blocked_thread_is_free_again_when_the_future_is_dropped() {
+fn dropping_the_future_unblocks_the_thread() {
     let polls = polls_beside(|host, _| async move {
         let thread = host.thread("t");
         host.clock().sleep(ms(10)).await;
@@ -63,7 +64,7 @@ fn a_blocked_thread_is_free_again_when_the_future_is_dropped() {
 }
 
 #[test]
-fn a_blocked_thread_is_free_again_when_the_task_is_cancelled() {
+fn cancelling_the_task_unblocks_the_thread() {
     let polls = polls_beside(|host, _| async move {
         let thread = host.thread("t");
         let clock = host.clock();
@@ -83,7 +84,7 @@ fn a_blocked_thread_is_free_again_when_the_task_is_cancelled() {
 }
 
 #[test]
-fn a_blocked_thread_outlives_a_pause_and_ends_with_its_boot() {
+fn thread_stays_blocked_across_a_pause_until_reboot() {
     let polls = polls_beside(|host, boot| async move {
         let thread = host.thread("t");
         if boot > 1 {
@@ -108,7 +109,7 @@ fn a_blocked_thread_outlives_a_pause_and_ends_with_its_boot() {
 }
 
 #[test]
-fn work_that_was_given_up_inside_a_block_does_not_go_on() {
+fn timed_out_work_inside_a_block_stops_using_the_thread() {
     let done = Arc::new(Mutex::new(None));
     let told = done.clone();
     polls_beside(move |host, _| {
@@ -125,7 +126,7 @@ fn work_that_was_given_up_inside_a_block_does_not_go_on() {
             *told.lock().unwrap() = Some(span.await);
         }
     });
-    // The first job had 15 ms to go when nobody waited for it any more.
+    // The first job had 15 ms left when its timeout dropped it.
     let span = done.lock().unwrap().take().expect("the job ran");
     assert!(span >= ms(20) && span < ms(21), "{span:?}");
 }
