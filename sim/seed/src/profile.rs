@@ -268,8 +268,7 @@ fn provenance(reader: &mut Reader<'_>, path: &str) -> Constant {
     let fitted_on = match reader.doc.get(&key).map(|i| i.value.clone()) {
         Some(Value::Many(rows)) => rows,
         _ if from_file => {
-            let why = "this constant is missing `fitted_on`, the list of report rows it was fitted to; \
-                 write `fitted_on = []` if there are none";
+            let why = "this constant needs `fitted_on = [rows]`; use `[]` if it is not fitted";
             reader.problem(path, why);
             Vec::new()
         }

@@ -86,7 +86,9 @@ pub(super) fn swarm(r: &mut Reader<'_>) -> Swarm {
     for key in r.many("swarm", "around") {
         let Some(value) = r.effective.iter().find(|e| e.key == key).map(|e| e.value.clone()) else {
             let hint = near(&key, r.effective.iter().map(|e| e.key.as_str()));
-            r.problem("swarm.around", format!("no setting `{key}` at the top level or in the profile, cluster or workloads{hint}"));
+            let text =
+                format!("`{key}` is not a top-level, profile, cluster or workload key{hint}");
+            r.problem("swarm.around", text);
             continue;
         };
         match parse_span(&value) {
