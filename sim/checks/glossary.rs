@@ -1,182 +1,180 @@
-//! What each measure means, for `explain`: one line per name, in the order of the files that measure.
-//! The unit and the statistic are the last part of a name; bytes and times are those of one node at its
-//! worst where a name ends in `max`, and of the whole cluster otherwise. A test holds this list against
-//! the measures that runs have.
+//! The description of each metric, for `explain`, in the order of the modules that collect them.
+//!
+//! A name ends with the metric's unit or statistic. Bytes and times are the maximum over all nodes
+//! if the name ends in `max`, and cover the whole cluster otherwise. A test compares this list with
+//! the metrics that runs produce.
 
-/// (name, meaning) of every measure.
+/// The name and description of every metric.
 pub(crate) const MEASURES: &[(&str, &str)] = &[
-    ("elections", "Terms that some node stood for. Asking beforehand (pre-vote) begins no term."),
-    ("reelections", "Elections after the first leader, whatever caused them and whoever won."),
+    ("elections", "Terms in which some node became a candidate. A pre-vote does not start a term."),
+    ("reelections", "Elections after the first leader was elected, regardless of cause or winner."),
     (
         "needless_elections",
-        "Elections after the first leader that nothing had caused: no node was down or paused and no \
-         link between nodes was cut, nor had been for a second, nor had the last leader been lost to \
-         that. Slow disks, slow links, held threads and collections excuse nothing.",
+        "Elections after the first leader that no failure caused: for the preceding second, no \
+         node was down or paused and no link between nodes was partitioned, and the previous \
+         leader was not lost to such a failure. Slow disks, slow links, blocked threads and GC \
+         pauses do not count as failures.",
     ),
-    ("leader_changes", "How often a node began to lead that was not the leader before."),
+    ("leader_changes", "How often a node other than the previous leader became leader."),
     (
         "no_leader_total",
-        "Time without a leader, summed up, from the first leader to the end of the settling. There is a \
-         leader while a live node leads and hears a majority that knows of no later term; what a node \
-         believes that is cut off from them does not count. A leader whose thread is held, whose disk \
-         stalls or whose memory is collected still counts: what clients saw of that is in no_ack_max.",
+        "Total time without a leader, from the first leader's election to the end of the settle \
+         phase. A leader counts only while it is running and can reach a majority that has not \
+         seen a later term, so a partitioned leader does not count. A leader with a blocked \
+         thread, a stalled disk or a GC pause still counts; no_ack_max shows the effect of those \
+         on clients.",
     ),
-    ("no_leader_max", "The longest stretch of time without a leader; see no_leader_total."),
+    ("no_leader_max", "The longest period without a leader; see no_leader_total."),
     (
         "write_p50",
-        "Half of all acknowledged writes took no longer than this, from the request to its \
-         acknowledgement, retries included.",
+        "The median latency of acknowledged writes, from request to acknowledgement, including \
+         retries.",
     ),
-    ("write_p99", "99 of 100 acknowledged writes took no longer than this; see write_p50."),
-    ("write_max", "The slowest acknowledged write; see write_p50."),
+    ("write_p99", "The 99th percentile latency of acknowledged writes; see write_p50."),
+    ("write_max", "The highest latency of an acknowledged write; see write_p50."),
     ("write_mean", "The mean latency of all acknowledged writes; see write_p50."),
-    ("read_p50", "Half of all reads (get, range) that were answered took no longer than this."),
-    ("read_p99", "99 of 100 reads that were answered took no longer than this."),
+    ("read_p50", "The median latency of reads (get, range) that got a response."),
+    ("read_p99", "The 99th percentile latency of reads that got a response."),
     (
         "write_q1_mean",
-        "The mean latency of the first quarter of the acknowledged writes, in the order of their \
-         acknowledgements. There are no quarters of fewer than four.",
+        "The mean latency of the first quarter of acknowledged writes, in order of \
+         acknowledgement. Absent with fewer than four writes.",
     ),
-    ("write_q2_mean", "The mean latency of the second quarter; see write_q1_mean."),
-    ("write_q3_mean", "The mean latency of the third quarter; see write_q1_mean."),
-    ("write_q4_mean", "The mean latency of the last quarter; see write_q1_mean."),
+    ("write_q2_mean", "The mean latency of the second quarter of writes; see write_q1_mean."),
+    ("write_q3_mean", "The mean latency of the third quarter of writes; see write_q1_mean."),
+    ("write_q4_mean", "The mean latency of the last quarter of writes; see write_q1_mean."),
     (
         "write_slowdown",
-        "How writes slow down as the load goes on: write_q4_mean over write_q1_mean; 1.00 is steady.",
+        "How much writes slow down during the load phase: write_q4_mean divided by \
+         write_q1_mean. 1.00 means no slowdown.",
     ),
     (
         "goodput_calm",
-        "Acknowledgements per second from the beginning of the load to the first fault. Only runs that \
-         `goodput_back` judges have it.",
+        "Acknowledgements per second from the start of the load phase to the first fault. \
+         Present only in runs with the `goodput_back` check.",
     ),
     (
         "goodput_end",
         "Acknowledgements per second in the second half of the recovery; see goodput_calm.",
     ),
-    ("goodput_ratio", "goodput_end over goodput_calm."),
-    ("generations", "How often a consumer group began anew with other members."),
-    (
-        "records_consumed",
-        "Records that consumer groups have done with, those that came twice counted twice.",
-    ),
+    ("goodput_ratio", "goodput_end divided by goodput_calm."),
+    ("generations", "How often a consumer group started a new generation with different members."),
+    ("records_consumed", "Records that consumer groups processed, including duplicates."),
     (
         "records_doubled",
-        "Records that a consumer group has done with more than once, because a member was gone before it had \
-         committed them.",
+        "Records that a consumer group processed more than once, because a member left before \
+         committing their offsets.",
     ),
     (
         "commits_refused",
-        "Commits of members that were refused or not answered: what they had read, others read again.",
+        "Offset commits that were rejected or got no response. Other members read those records \
+         again.",
     ),
-    (
-        "throughput",
-        "Acknowledged operations per second, from the beginning of the load to its end.",
-    ),
+    ("throughput", "Acknowledged operations per second of the load phase."),
     (
         "request_rate",
-        "Operations that ended per second of load, done or not: what a load generator calls its rate.",
+        "Operations that finished, successfully or not, per second of the load phase. This is \
+         the rate that a load generator reports.",
     ),
     ("acks", "Operations that were acknowledged to clients."),
-    ("failures", "Operations of which a client was told that they surely did not happen."),
-    ("unknowns", "Operations of which no client knows whether they happened."),
+    ("failures", "Operations that were reported to the client as definitely failed."),
+    ("unknowns", "Operations whose outcome is unknown to the client."),
     (
         "unfinished",
         "Operations that were still in flight when the load ended. Every operation counts in exactly one of \
          acks, failures, unknowns and unfinished.",
     ),
-    ("writes_failed", "Writes that failed, or of which no client knows whether they happened."),
+    ("writes_failed", "Writes that failed or whose outcome is unknown to the client."),
     (
         "no_ack_max",
-        "The longest time without an acknowledged write, or batch of records, while clients asked for \
-         some: from the first that nobody acknowledged to the next acknowledgement, or to the end of the \
-         load if somebody still waits then. What users feel of an outage, whatever is behind it.",
+        "The longest time during which clients were waiting and no write or record batch was \
+         acknowledged. It runs from the first unacknowledged request to the next \
+         acknowledgement, or to the end of the load phase if a client is still waiting. This is \
+         the outage as users see it, whatever its cause.",
     ),
     (
         "wal_written_bytes",
-        "Bytes that one node, the one with most, wrote to the files of Raft's log over all its boots; for \
-         a broker those are its metadata's.",
+        "The most bytes that one node wrote to its Raft log files, over all its boots. For a \
+         broker, this is the metadata log.",
     ),
     (
         "snapshot_written_bytes",
-        "Bytes that one node, the one with most, wrote to snapshots, those from peers included.",
+        "The most bytes that one node wrote to snapshots, including snapshots received from peers.",
     ),
     (
         "disk_write_factor",
-        "Bytes written to log and snapshots for each byte written to the log, of the node with the \
-         greatest factor; 1.00 is a node without snapshots.",
+        "Bytes written to the log and snapshots per byte written to the log, on the node with \
+         the highest factor. It is 1.00 for a node without snapshots.",
     ),
     (
         "lease_gap_max",
-        "The longest time in which no node held an unexpired lease, by true time, from the first \
-         lease to the end of the load. Absent where there was no lease.",
+        "The longest period, in true time, in which no node held an unexpired lease, from the \
+         first lease to the end of the load phase. Absent if no lease was granted.",
     ),
     (
         "lease_gap_total",
-        "All the time in which no node held an unexpired lease; see lease_gap_max.",
+        "The total time in which no node held an unexpired lease; see lease_gap_max.",
     ),
     (
         "election_won",
-        "From the death of the first leader to die, or if none dies from the moment the last node has \
-         read its disk, until the next lasting leader wins: one whom a majority of the nodes then \
-         follows. Absent where there was none.",
+        "The time from the first leader failure until the election of a stable leader, which is \
+         one that a majority then follows. If no leader fails, it is measured from when the last \
+         node has recovered from disk. Absent if no stable leader was elected.",
     ),
-    ("election_heard", "Until the first of the others follows that leader; see election_won."),
+    ("election_heard", "Like election_won, but until the first other node follows the new leader."),
     (
         "elections_split",
-        "Terms before that leader's, since election_won began, in which somebody stood and nobody won.",
+        "Terms with a candidate but no winner during the election that election_won measures.",
     ),
-    ("lease_reads", "Reads that leaders admitted under their leases, without asking anybody."),
-    (
-        "bodies_refused",
-        "Requests of peers that a node refused because they were larger than body_limit.",
-    ),
+    ("lease_reads", "Reads that leaders served under a lease, without contacting other nodes."),
+    ("bodies_refused", "Peer requests that a node rejected for exceeding body_limit."),
     (
         "snapshots_failed",
-        "Snapshots of their own state that nodes could not take, for want of memory, of room, or because \
-         of an error of the disk.",
+        "Local snapshots that failed because of a lack of memory, a full disk or a disk error.",
     ),
     (
         "restores_failed",
-        "Snapshots, from a peer or at a boot, for which a node that restores in one piece had no memory.",
+        "Snapshots, received from a peer or read at boot, that a node lacked the memory to \
+         restore in one piece.",
     ),
-    ("snapshots", "Snapshots that nodes took of their own state and that became durable."),
-    ("snapshot_max", "The longest time from the start of a snapshot to its durability."),
-    ("snapshots_installed", "Snapshots that a node got from a peer."),
+    ("snapshots", "Local snapshots that became durable."),
+    ("snapshot_max", "The longest time from the start of a snapshot until it was durable."),
+    ("snapshots_installed", "Snapshots that nodes installed from a peer."),
     (
         "snapshot_1",
-        "How long the first snapshot of a host took to be serialised, at the host where that was \
-         longest; writing it to the disk comes on top, in snapshot_max.",
+        "The time to serialise a host's first snapshot, on the slowest host. It excludes writing \
+         to disk, which snapshot_max includes.",
     ),
-    ("snapshot_2", "How long the second snapshot of a host took; see snapshot_1."),
-    ("snapshot_3", "How long the third snapshot of a host took; see snapshot_1."),
-    ("snapshot_4", "How long the fourth snapshot of a host took; see snapshot_1."),
-    ("snapshot_5", "How long the fifth snapshot of a host took; see snapshot_1."),
-    ("thread_late_max", "How late a consensus loop ran at worst: its thread or core was held."),
-    ("thread_late_count", "How often a consensus loop ran late by more than a heartbeat."),
-    ("wal_segments_max", "The most files that one node's log had."),
-    ("wal_bytes_max", "The most bytes that the files of one node's log had."),
+    ("snapshot_2", "The time to serialise a host's second snapshot; see snapshot_1."),
+    ("snapshot_3", "The time to serialise a host's third snapshot; see snapshot_1."),
+    ("snapshot_4", "The time to serialise a host's fourth snapshot; see snapshot_1."),
+    ("snapshot_5", "The time to serialise a host's fifth snapshot; see snapshot_1."),
+    ("thread_late_max", "The longest delay of a consensus loop whose thread or core was busy."),
+    (
+        "thread_late_count",
+        "How often a consensus loop was delayed by more than a heartbeat interval.",
+    ),
+    ("wal_segments_max", "The peak number of log segment files on one node."),
+    ("wal_bytes_max", "The peak size of the log files on one node."),
     (
         "table_written_bytes",
-        "Bytes that one node, the one with most, wrote to its table's journal and data file. Absent \
-         where tables live in memory.",
+        "The most bytes that one node wrote to its table's journal and data file. Absent if \
+         tables are kept in memory.",
     ),
-    (
-        "table_bytes_max",
-        "The most bytes that the table's files of one node had; see table_written_bytes.",
-    ),
+    ("table_bytes_max", "The peak size of the table files on one node; see table_written_bytes."),
     (
         "disk_used_max",
-        "The most bytes that all files of one node had, looked at when a log segment begins, when a \
-         snapshot is durable, and at the end.",
+        "The peak size of all files on one node, sampled when a log segment is created, when a \
+         snapshot becomes durable, and at the end.",
     ),
     (
         "applied_after_close",
-        "How often a node that was asked to stop applied a command after it had closed its table, and \
-         ended without answering it.",
+        "How often a node that was shutting down applied a command after closing its table, and \
+         exited without responding to it.",
     ),
     (
         "batch_mean",
-        "Commands in a batch that a node proposed, on average. Absent where writes go one by one.",
+        "The mean number of commands per proposed batch. Absent if writes are not batched.",
     ),
     (
         "batches_given_up",
@@ -184,45 +182,52 @@ pub(crate) const MEASURES: &[(&str, &str)] = &[
     ),
     (
         "log_ratio",
-        "Bytes of the values that nodes encoded for the log over bytes written to it, by the node \
-         that wrote most: above 1 the log is smaller than what clients sent. Absent where values lie \
-         in the log as they came.",
+        "Bytes of values that nodes encoded for the log, divided by the most bytes that one node \
+         wrote to its log. Above 1, the log is smaller than the data that clients sent. Absent \
+         if values are logged without encoding.",
     ),
     (
         "written_bytes",
-        "Bytes that one node, the one with most, wrote to Raft's log, table and snapshots over all its \
-         boots. The logs of a broker's partitions are not among them.",
+        "The most bytes that one node wrote to its Raft log, table and snapshots, over all its \
+         boots. A broker's partition logs are not included.",
     ),
     (
         "write_amplification",
-        "written_bytes over the bytes of the values that nodes encoded for the log; absent where they \
-         lie there as they came.",
+        "written_bytes divided by the bytes of values that nodes encoded for the log. Absent if \
+         values are logged without encoding.",
     ),
-    ("tails_lost", "Power losses that took something from a file."),
-    ("lost_bytes", "Unsynced bytes that power losses took from files."),
-    ("tail_cuts", "How often a node cut a torn tail off its log at its boot."),
+    ("tails_lost", "Power losses that discarded data from a file."),
+    ("lost_bytes", "Unsynced bytes that power losses discarded from files."),
+    ("tail_cuts", "How often a node truncated a torn tail of its log at boot."),
     (
         "heap_max",
-        "The most memory that one node's process held: what it had claimed, what was dropped and not \
-         collected, and what its runtime needs.",
+        "The peak memory use of one node's process: live allocations, uncollected garbage and \
+         runtime overhead.",
     ),
-    ("heap_end", "What the process that held most held when the measures closed; see heap_max."),
+    (
+        "heap_end",
+        "The highest memory use of a node's process when metric collection ended; see heap_max.",
+    ),
     (
         "gc_pause_max",
-        "The longest collection: every thread of its node stood still. A pause by a fault in the \
-         middle of it does not count.",
+        "The longest garbage collection pause, which stops all threads of a node. Time during \
+         which a fault paused the process is excluded.",
     ),
     (
         "client_heap_max",
-        "The most memory that one client's process held, where its load says what it holds.",
+        "The peak memory use of one client's process, if its workload reports memory use.",
     ),
-    ("gc_pause_total", "The time that all nodes stood still for collections, young ones included."),
-    ("collections", "Full collections of all nodes, asked for or not."),
+    (
+        "gc_pause_total",
+        "The total garbage collection pause time of all nodes, including young-generation \
+         collections.",
+    ),
+    ("collections", "Full garbage collections on all nodes, explicit or automatic."),
     (
         "oom_kills",
-        "Processes that were ended over their memory, by the system or by their own runtime.",
+        "Processes that the operating system or their runtime killed for running out of memory.",
     ),
-    ("allocated_bytes", "Bytes that one node, the one with most, allocated over all its boots."),
+    ("allocated_bytes", "The most bytes that one node allocated, over all its boots."),
     (
         "records_acked",
         "Records that were acknowledged to producers; with acks=0, records that were handed to a \
@@ -230,8 +235,8 @@ pub(crate) const MEASURES: &[(&str, &str)] = &[
     ),
     (
         "records_failed",
-        "Records that a broker refused, that got no response in time, or that expired in the producer's \
-         queue without being sent.",
+        "Records that a broker rejected, that timed out waiting for a response, or that expired \
+         unsent in the producer's queue.",
     ),
     (
         "records_unfinished",
@@ -240,148 +245,168 @@ pub(crate) const MEASURES: &[(&str, &str)] = &[
     ),
     (
         "records_excused",
-        "Acknowledged records that did not read back and over which no check failed, since the faults that \
-         the scenario allows account for it, or since the cluster did not come back. The page and JSON say \
-         of which partitions, and why.",
+        "Acknowledged records that could not be read back but failed no check, because the \
+         faults that the scenario allows explain the loss or because the cluster did not \
+         recover. The report and JSON output give the partitions and the reason.",
     ),
     (
         "keys_excused",
-        "Keys with an acknowledged write that could not be read back and over which no check failed, since \
-         the cluster did not come back from the blackout.",
+        "Keys with an acknowledged write that could not be read back but failed no check, \
+         because the cluster did not recover from the final fault.",
     ),
-    ("record_rate", "Acknowledged records per second of load; see records_acked."),
+    ("record_rate", "Acknowledged records per second of the load phase; see records_acked."),
     (
         "record_p50",
-        "Half of all acknowledged records took no longer than this, from when the first record of the \
-         batch was handed to the producer to the acknowledgement, retries included. Every record counts, \
-         so a large batch weighs more than a small one.",
+        "The median latency of acknowledged records, from when the batch's first record was \
+         handed to the producer until the acknowledgement, including retries. Every record \
+         counts, so large batches weigh more than small ones.",
     ),
-    ("record_p99", "99 of 100 acknowledged records took no longer than this; see record_p50."),
-    ("record_max", "The slowest acknowledged record; see record_p50."),
+    ("record_p99", "The 99th percentile latency of acknowledged records; see record_p50."),
+    ("record_max", "The highest latency of an acknowledged record; see record_p50."),
     ("record_mean", "The mean latency of all acknowledged records; see record_p50."),
-    ("batch_records_mean", "Records in an acknowledged batch, on average."),
+    ("batch_records_mean", "The mean number of records per acknowledged batch."),
     (
         "in_flight_mean",
-        "Records that producers had taken on and had no answer for, on average over the load. By \
-         Little's law that is record_rate times record_mean, where nothing failed.",
+        "The mean number of records that producers had accepted and that had no response yet, \
+         over the load phase. If nothing fails, this is record_rate times record_mean (Little's \
+         law).",
     ),
     (
         "thread_idle",
-        "Of clients that send one batch and wait for its answer: the share of time in which they wait \
-         for none. Absent where a client had more than one batch on its way.",
+        "The fraction of time in which synchronous clients, which send one batch and wait for \
+         the response, were not waiting. Absent if a client had more than one batch in flight.",
     ),
-    ("records_read", "Records that consumers read while the load lasted, each time that they did."),
-    ("failed_share", "records_failed among all records whose end a producer learnt."),
-    ("failed_per_million", "The same share, for failures that are rare."),
+    (
+        "records_read",
+        "Records that consumers read during the load phase, including repeated reads.",
+    ),
+    (
+        "failed_share",
+        "records_failed as a fraction of all records whose outcome the producer learnt.",
+    ),
+    ("failed_per_million", "failed_share in parts per million, for rare failures."),
     (
         "backpressure_refusals",
-        "Batches that brokers refused because the queue of the group commit was held by another or full.",
+        "Batches that brokers rejected because the group commit queue was locked or full.",
     ),
-    ("waits_expired", "Produce requests that waited for replicas until their time was up."),
+    ("waits_expired", "Produce requests that timed out waiting for replicas."),
     (
         "index_lock_busy",
-        "Batches that were not indexed, because another writer held the lock of the topic's index.",
+        "Batches that were not indexed because another writer held the lock on the topic's index.",
     ),
     (
         "watermark_note_p50",
-        "Half of the times that a produce request waited for the metadata to learn a high watermark were \
-         no longer than this. Absent where they are not told.",
+        "The median time that a produce request waited for a high watermark to be recorded in \
+         the metadata. Absent if high watermarks are not recorded there.",
     ),
-    ("watermark_note_p99", "99 of 100 were no longer than this; see watermark_note_p50."),
-    ("spawns_per_second", "Tasks that one broker, the one with most, spawned per second of load."),
+    ("watermark_note_p99", "The 99th percentile of the wait that watermark_note_p50 measures."),
+    (
+        "spawns_per_second",
+        "Tasks spawned per second of the load phase, on the broker that spawned the most.",
+    ),
     (
         "recovery_time",
-        "The longest time from a restart of a broker's process until clients could connect. First \
-         starts do not count.",
+        "The longest time from a broker's restart until clients could connect. First boots do \
+         not count.",
     ),
     (
         "recovery_batches",
-        "The most batches that a broker read at a restart to find out where its logs end.",
+        "The most batches that a broker read during a restart to find the ends of its logs.",
     ),
     (
         "load_time",
-        "How long a client took to load its rows, an index that is built afterwards included; reading \
-         them back is not.",
+        "The time that a client took to load its rows. It includes building an index afterwards, \
+         but not reading the rows back.",
     ),
-    ("stream_time", "How long it took until all rows were sent and answered."),
-    ("rows_loaded", "Rows of the batches that were acknowledged."),
-    ("rows_acked", "Rows of acknowledged batches, also if the table was not loaded completely."),
+    ("stream_time", "The time until all rows were sent and had a response."),
+    ("rows_loaded", "Rows in acknowledged batches, if the table was loaded completely."),
+    ("rows_acked", "Rows in acknowledged batches, even if the table was not loaded completely."),
     (
         "rows_unacked",
-        "Rows of batches that were never acknowledged: failed, dropped when the client gave up, or still \
-         queued or in flight. Every row of a batch counts in rows_acked or here.",
+        "Rows in batches that were never acknowledged: failed, dropped when the client gave up, \
+         or still queued or in flight. Every row of a batch counts in either rows_acked or \
+         rows_unacked.",
     ),
-    ("row_rate", "rows_loaded a second of load_time."),
+    ("row_rate", "rows_loaded per second of load_time."),
     (
         "stream_in_flight_max",
-        "The most bytes of rows that a client had made and that were not answered.",
+        "The peak bytes of rows that a client had generated and that had no response yet.",
     ),
     (
         "completions_cv",
-        "How unevenly batches are answered: the standard deviation over the mean of the rows that are \
-         answered in each tenth of a second.",
+        "How unevenly batches complete: the coefficient of variation (standard deviation divided \
+         by mean) of the rows completed per 100 ms.",
     ),
-    ("batches_failed", "Batches that were not done, or of which nobody knows."),
-    ("batches_repeated", "How often a batch was sent again."),
+    ("batches_failed", "Batches that failed or whose outcome is unknown."),
+    ("batches_repeated", "How often a batch was resent."),
     (
         "lease_failures",
-        "Updates of leases that found them changed: the warnings that \"DataStreamer Performance \
-         Analysis\" counts. There is one for each half second in which the metastorage does not \
-          answer the update before.",
+        "Lease updates that failed because their lease data was outdated. These are the warnings \
+         that \"DataStreamer Performance Analysis\" counts. One occurs for every 500 ms in which \
+         the metastorage does not respond to the previous update.",
     ),
-    ("lease_slow", "Updates of leases that took longer than a lease lasts."),
-    ("lease_update_max", "The slowest update of leases."),
-    ("leases_expired", "Leases that ended before they were prolonged."),
+    ("lease_slow", "Lease updates that took longer than the lease duration."),
+    ("lease_update_max", "The duration of the slowest lease update."),
+    ("leases_expired", "Leases that expired before they were renewed."),
     (
         "primary_changes",
-        "Batches that failed because the lease under which they began had been replaced.",
+        "Batches that failed because the lease under which they started had been replaced.",
     ),
     (
         "peers_unavailable",
-        "Groups of which a node said that none of their replicas answers; it does so once for each.",
+        "Warnings that all replicas of a group are unavailable. A node warns once per group.",
     ),
     (
         "appends_repeated",
-        "Messages with entries that a follower had already: its answer had been late. The system \
-         of \"DataStreamer Performance Analysis\" warns of each, and the report \
-          takes them for replication that lags.",
+        "Append messages whose entries the follower already had, because its response was late. \
+         The system in \"DataStreamer Performance Analysis\" logs a warning for each, which that \
+         report interprets as replication lag.",
     ),
     (
         "warnings",
-        "Lines that a grid's nodes would log as warnings, all together, but for what they say when they \
-         start.",
+        "The total number of warnings that the grid's nodes would log, excluding startup warnings.",
     ),
     (
         "health",
-        "What the rules of \"DataStreamer Performance Analysis\" say of a load: 3 is excellent, no update of \
-         leases failed; 2 is good, some did; 1 is poor, for there is what it tells operators to look into: \
-         more than 100 such failures, as many entries received again, or most checkpoints below 10 MB/s.",
+        "The grade of a data load by the rules of \"DataStreamer Performance Analysis\". 3 \
+         (excellent): no lease update failed. 2 (good): some failed. 1 (poor): an operator \
+         should investigate, because more than 100 failed, more than 100 appends were repeated, \
+         or most checkpoints ran below 10 MB/s.",
     ),
-    ("checkpoints_min", "Checkpoints of the node that had fewest."),
-    ("checkpoints_max", "Checkpoints of the node that had most."),
-    ("checkpoint_pages_min", "Pages of the smallest checkpoint."),
-    ("checkpoint_pages_max", "Pages of the largest checkpoint."),
-    ("checkpoint_max", "The slowest checkpoint, from its beginning to the last sync."),
-    ("checkpoint_slowest_min", "The slowest checkpoint of the node whose slowest was fastest."),
-    ("checkpoint_speed_min", "Bytes that the slowest checkpoint wrote a second of all its time."),
-    ("checkpoint_speed_max", "The same of the fastest."),
-    ("checkpoint_sync_share", "The share of all checkpoints' time that they waited for syncs."),
-    ("page_replacements", "Nodes whose memory was full, so that pages were replaced."),
-    ("throttlings", "How often a node said that writers are held up; at most every ten seconds."),
-    ("log_flushes_min", "Buffers of the Raft log that were written out, on the node with fewest."),
-    ("log_flushes_max", "The same on the node with most."),
-    ("frames", "Frames that were sent between all hosts, clients among them."),
-    ("frame_bytes", "The bytes of those frames."),
-    ("calls_unanswered", "Kinds of system calls that programs made and that have no answer here."),
-    ("device_syncs", "Flushes that devices did for all hosts."),
+    ("checkpoints_min", "The lowest number of checkpoints on one node."),
+    ("checkpoints_max", "The highest number of checkpoints on one node."),
+    ("checkpoint_pages_min", "The number of pages in the smallest checkpoint."),
+    ("checkpoint_pages_max", "The number of pages in the largest checkpoint."),
+    ("checkpoint_max", "The duration of the longest checkpoint, from its start to its last fsync."),
+    (
+        "checkpoint_slowest_min",
+        "The duration of each node's longest checkpoint, as the minimum over all nodes.",
+    ),
+    (
+        "checkpoint_speed_min",
+        "The lowest write speed of a checkpoint, in bytes per second of its total duration.",
+    ),
+    ("checkpoint_speed_max", "The highest write speed of a checkpoint; see checkpoint_speed_min."),
+    ("checkpoint_sync_share", "The fraction of total checkpoint time spent waiting for fsync."),
+    ("page_replacements", "Nodes whose page memory filled up, so that page replacement started."),
+    (
+        "throttlings",
+        "How often a node reported write throttling, which it does at most every 10 s.",
+    ),
+    ("log_flushes_min", "The lowest number of Raft log buffer flushes on one node."),
+    ("log_flushes_max", "The highest number of Raft log buffer flushes on one node."),
+    ("frames", "Messages sent between all hosts, including clients."),
+    ("frame_bytes", "The total size of the messages sent between all hosts."),
+    ("calls_unanswered", "Distinct unsupported syscalls that programs made."),
+    ("device_syncs", "Device flushes on all hosts."),
     (
         "nodes_excused",
-        "Nodes that ended over an error or a panic that a fault had made within a second, or over memory \
-         that they were refused, and were started again; a node counts each time.",
+        "How often a node exited and was restarted, either because of an error or panic that a \
+         fault caused within the preceding second, or because a memory allocation failed.",
     ),
     (
         "nodes_refused",
-        "Nodes that ended over bytes that a fault had harmed, and stayed down: after a read of such \
-         bytes in that boot, or on a disk that lost what no read can find.",
+        "Nodes that exited because of data that a fault had corrupted, and stayed down. The node \
+         either read corrupt bytes in that boot, or its disk lost data that no read can detect.",
     ),
 ];

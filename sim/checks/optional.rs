@@ -7,13 +7,13 @@ pub(crate) mod producer {
     pub(crate) use broker::event::ProducerEvent;
     use seed::check::Fact;
 
-    /// The number of records that `fact` adds to the queue.
+    /// The number of records that the event adds to the queue.
     pub(crate) fn submitted(fact: &Fact<'_>) -> Option<u64> {
         let ProducerEvent::Submitted { count } = fact.get()? else { return None };
         Some(*count)
     }
 
-    /// The number of records that `fact` drops from the queue unsent.
+    /// The number of records that the event drops from the queue unsent.
     pub(crate) fn omitted(fact: &Fact<'_>) -> Option<u64> {
         let ProducerEvent::Omitted { count } = fact.get()? else { return None };
         Some(*count)
@@ -41,7 +41,8 @@ pub(crate) mod partition_lease {
     pub(crate) use grid::event::GridEvent;
     use seed::check::Fact;
 
-    /// The partition, fencing token and expiry (on the host's monotonic clock) of the lease that `fact` reports.
+    /// The partition, fencing token and expiry (on the host's monotonic clock) of the lease that
+    /// the event reports.
     pub(crate) fn held(fact: &Fact<'_>) -> Option<(u32, u64, u64)> {
         let GridEvent::LeaseHeld { partition, token, until_ns } = fact.get()? else { return None };
         Some((*partition, *token, *until_ns))

@@ -1,6 +1,7 @@
-//! A checkpoint writes no more pages than may be dirty, nine tenths of the memory, and one that begins
-//! because too many are dirty has at least the three quarters at which it is asked for. Source: Apache
-//! Ignite 3; the 84,000 to 112,000 pages of the report `datastreamer`.
+//! Checks the size of checkpoints. A checkpoint writes at most 90% of the page memory, which is the
+//! limit on dirty pages. One that is triggered by too many dirty pages writes at least 75%, which
+//! is the trigger threshold. Source: Apache Ignite 3; the 84,000 to 112,000 pages in the report
+//! `datastreamer`.
 
 use grid::event::GridEvent;
 use seed::check::{Check, Fact, Finding, View};
@@ -10,8 +11,8 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "a checkpoint writes at most nine tenths of the pages that the memory has, and at least three \
-     quarters if it began because too many were dirty",
+    "a checkpoint writes at most 90% of the page memory, and at least 75% if it was triggered by \
+     too many dirty pages",
     plain::<CheckpointSizes>,
 );
 
@@ -49,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_time_begins_a_small_checkpoint() {
+    fn only_timed_checkpoint_may_be_small() {
         let asked = "too many dirty pages";
         let memory = 130_048;
         judge(0, (97_536, memory), asked).unwrap();

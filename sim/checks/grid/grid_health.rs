@@ -1,9 +1,12 @@
-//! Measures: how a load fared by the rules of the report `datastreamer` for operators. Its bounds are its
-//! own; it gives none for entries that are received again, of which the bound for lease failures holds here
-//! too, nor for updates of leases whose outcome nobody knows: one is poor, for then leases end.
-//! What it calls minor or moderate without a number is left out, and so is how long peers were
-//! unavailable, which its nodes say only once. Its speed of a checkpoint is that of a memory of 2 GiB; a
-//! smaller one is judged in proportion.
+//! A metric that grades a data load by the operator guidelines in the report `datastreamer`.
+//!
+//! The thresholds are the report's, with two additions. Repeated appends have the same threshold as
+//! lease failures. A single lease update with an unknown outcome makes the grade poor, because
+//! leases then expire. The report's checkpoint speed is for 2 GiB of memory and is scaled for
+//! smaller sizes.
+//!
+//! Not graded: anything that the report calls minor or moderate without a number, and how long
+//! peers were unavailable (nodes log that only once).
 
 use grid::event::GridEvent;
 use raft_driver::event::RaftEvent;
@@ -13,23 +16,25 @@ use seed::registry::CheckWord;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures health: 3 excellent, 2 good, 1 poor by the rules of the report `datastreamer`",
+    "measures health: 3 (excellent), 2 (good) or 1 (poor), by the rules of the report \
+     `datastreamer`",
     plain::<GridHealth>,
 );
 
-/// Failures of updates of leases above which something is to be looked into, and entries received again.
+/// The grade is poor above this number of lease update failures, or of repeated appends.
 const FAILURES_MAX: u64 = 100;
-/// A checkpoint that writes less a second is slow, if memory has so many bytes.
+/// A checkpoint is slow below this speed in bytes per second, given `REFERENCE_MEMORY` bytes of
+/// memory.
 const BYTES_LEAST: u64 = 10_000_000;
 const MEMORY: u64 = 130_048 * 16 * 1024;
 
 #[derive(Default)]
 struct GridHealth {
     heard: bool,
-    /// Pages of a node's memory.
+    /// The size of a node's memory, in pages.
     memory: u64,
     failures: u64,
-    /// Nobody knows what became of an update of leases.
+    /// Whether any lease update had an unknown outcome.
     lost: bool,
     repeated: u64,
     checkpoints: u64,
@@ -105,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn grades_follow_the_document() {
+    fn grades_match_the_report() {
         assert_eq!([grade(0, 0, 53), grade(10, 0, 111), grade(394, 986, 6)], [3, 2, 1]);
         assert_eq!([grade(0, 101, 53), grade(101, 0, 53), grade(0, 0, 200)], [1, 1, 1]);
         let mut check = GridHealth::default();

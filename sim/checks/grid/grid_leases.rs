@@ -1,6 +1,6 @@
-//! Measures: what the nodes of the grid say of leases and of groups that do not answer, as an operator
-//! counts it in their logs. Warnings that every start gives are not among them, entries that come again are.
-//! Whether failures follow from stalls is not measured here but claimed, by `lease_failures_explained`.
+//! Metrics of the grid's leases and unavailable groups, as an operator would count them in the
+//! nodes' logs. Warnings about repeated appends are included, and startup warnings are not. The
+//! `lease_failures_explained` check verifies that stalls account for the failures.
 
 use std::any::Any;
 
@@ -14,7 +14,7 @@ use seed::registry::CheckWord;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures leases of a grid: lease_failures, lease_slow, lease_update_max, leases_expired, \
+    "measures the grid's leases: lease_failures, lease_slow, lease_update_max, leases_expired, \
      primary_changes, peers_unavailable, appends_repeated, warnings",
     plain::<GridLeases>,
 );
@@ -42,7 +42,7 @@ impl GridLeases {
             return;
         };
         self.heard = true;
-        // What nodes say of their own start is no warning of anything.
+        // Startup warnings do not indicate a problem.
         let starts = matches!(event, GridEvent::SeedFiltered | GridEvent::GroupNoted);
         self.warnings += u64::from(warns && !starts);
         match event {
@@ -90,7 +90,7 @@ mod tests {
     use raft_driver::event::RaftEvent;
 
     #[test]
-    fn what_warns_is_counted_by_what_it_says() {
+    fn warnings_are_counted_by_kind() {
         let mut check = GridLeases::default();
         check.note(&GridEvent::LeaseOutdated);
         check.note(&GridEvent::PeersUnavailable { group: 3 });

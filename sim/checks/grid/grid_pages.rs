@@ -1,6 +1,7 @@
-//! Measures: checkpoints, memory and log of the nodes of a grid. Of what each node has its own figure the
-//! least and the greatest are given; of all checkpoints, the smallest and the largest, the slowest and the
-//! fastest. A checkpoint's speed is its pages over all of its time, as the nodes reckon it.
+//! Metrics of the checkpoints, page memory and log of the grid's nodes. Per-node counts are
+//! reported as the minimum and maximum over all nodes, and checkpoint size and speed as the minimum
+//! and maximum over all checkpoints. A checkpoint's speed is its size divided by its total
+//! duration, as the nodes compute it.
 
 use std::collections::BTreeMap;
 
@@ -12,17 +13,15 @@ use seed::registry::CheckWord;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures the memory of a grid's nodes: checkpoints_min, checkpoints_max, for one node; \
-     checkpoint_pages_min, checkpoint_pages_max, checkpoint_max, checkpoint_speed_min, \
-     checkpoint_speed_max, of all checkpoints; checkpoint_slowest_min; checkpoint_sync_share; \
-     page_replacements; throttlings; log_flushes_min, log_flushes_max, for one node",
+    "measures the grid's page memory: checkpoints_min, checkpoints_max, log_flushes_min, \
+     log_flushes_max (per node); checkpoint_pages_min, checkpoint_pages_max, checkpoint_max, \
+     checkpoint_speed_min, checkpoint_speed_max (over all checkpoints); checkpoint_slowest_min, \
+     checkpoint_sync_share, page_replacements, throttlings",
     plain::<GridPages>,
 );
 
-/// Bytes of a page.
 const PAGE: u64 = 16 * 1024;
 
-/// What one node has done.
 #[derive(Default)]
 struct Node {
     checkpoints: u64,
@@ -30,7 +29,7 @@ struct Node {
     flushes: u64,
 }
 
-/// A checkpoint that is over.
+/// A finished checkpoint.
 struct Done {
     pages: u64,
     sync: Time,
@@ -38,7 +37,7 @@ struct Done {
 }
 
 impl Done {
-    /// Bytes a second.
+    /// The write speed in bytes per second.
     fn speed(&self) -> u64 {
         let bytes = u128::from(self.pages * PAGE) * 1_000_000_000;
         u64::try_from(bytes / u128::from(self.total.max(1))).unwrap_or(u64::MAX)
@@ -122,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_and_the_greatest_are_given() {
+    fn minimum_and_maximum_are_reported() {
         let mut check = GridPages::default();
         let done = |pages, seconds: u64| GridEvent::CheckpointFinished {
             pages,

@@ -1,6 +1,7 @@
-//! A client that streams never has more rows on their way than its settings allow: page x operations for
-//! each partition that it has seen, those that still gather included. Left
-//! out: clients that do not stream. Source: the formula of the report `datastreamer`.
+//! Checks that a streaming client never has more rows in flight than its settings allow. The limit
+//! is the page size times the number of parallel operations, for each partition that the client has
+//! seen. Rows in incomplete batches count too. Clients that do not stream are not checked. Source:
+//! the formula in the report `datastreamer`.
 
 use grid::stream::StreamEvent;
 use seed::check::{Check, Fact, Finding, View};
@@ -9,7 +10,7 @@ use seed::registry::CheckWord;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "a client that streams rows has no more on their way than its settings allow",
+    "a streaming client never has more rows in flight than its settings allow",
     plain::<InFlightAllowed>,
 );
 
@@ -18,9 +19,9 @@ struct InFlightAllowed;
 
 fn judge(host: usize, event: &StreamEvent) -> Result<(), Finding> {
     match event {
-        StreamEvent::Enlisted { in_flight, allowed, .. } if in_flight > allowed => {
-            Err(Finding::at(host, format!("{in_flight} rows are on their way; {allowed} may")))
-        }
+        StreamEvent::Enlisted { in_flight, allowed, .. } if in_flight > allowed => Err(
+            Finding::at(host, format!("{in_flight} rows are in flight; the limit is {allowed}")),
+        ),
         _ => Ok(()),
     }
 }
@@ -38,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_as_are_allowed_and_no_more() {
+    fn rows_in_flight_may_reach_but_not_exceed_limit() {
         let event =
             |in_flight| StreamEvent::Enlisted { partition: 0, rows: 5, in_flight, allowed: 50 };
         judge(5, &event(50)).unwrap();

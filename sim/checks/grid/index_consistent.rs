@@ -1,6 +1,6 @@
-//! Whoever reads a partition finds in its indices exactly the rows of its table, and rows that were
-//! written out as they were sent. The node compares them when it is read from end to end. Left out: an
-//! index that is still being built.
+//! Checks that a partition's indexes contain exactly the rows of its table, and that stored rows
+//! match what was sent. The node compares them during a full scan of the partition. An index that
+//! is still being built is not checked.
 
 use grid::event::GridEvent;
 use seed::check::{Check, Fact, Finding, View};
@@ -11,7 +11,8 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "the indices of a partition hold the rows of its table, each once and as it was sent",
+    "a partition's indexes contain each row of its table exactly once, and rows match what was \
+     sent",
     plain::<IndexConsistent>,
 );
 
@@ -25,8 +26,9 @@ fn judge(host: usize, event: &GridEvent) -> Result<(), Finding> {
     match event {
         GridEvent::Scanned { partition, rows, mismatches } if *mismatches > 0 => {
             let text = format!(
-                "{}: {mismatches} entries of indices are missing or too many for the {rows} rows of \
-                 partition {partition}, or rows are not as they were sent",
+                "{}: {mismatches} index entries or rows are inconsistent among the {rows} rows \
+                 of partition {partition}; entries are missing or extra, or rows differ from \
+                 what was sent",
                 node(host)
             );
             Err(Finding::at(host, text))
@@ -48,8 +50,8 @@ impl Check for IndexConsistent {
             return Evidence::default();
         }
         Evidence::default().gap(
-            "`index_consistent` checked nothing: no partition was scanned, which `data_streamer` does \
-             after its last row",
+            "`index_consistent` checked nothing: no partition was scanned (`data_streamer` scans \
+             after its last row)",
         )
     }
 }
@@ -59,9 +61,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_entry_is_found() {
+    fn missing_index_entry_fails() {
         let scanned = |mismatches| GridEvent::Scanned { partition: 3, rows: 100, mismatches };
         judge(1, &scanned(0)).unwrap();
-        assert!(judge(1, &scanned(2)).unwrap_err().text.starts_with("n2: 2 entries"));
+        assert!(judge(1, &scanned(2)).unwrap_err().text.starts_with("n2: 2 index entries"));
     }
 }

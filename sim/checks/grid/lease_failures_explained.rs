@@ -1,13 +1,16 @@
-//! Why updates of leases fail: each look at the leases, every half second (or the time in parentheses),
-//! asks for an update while the one before has no answer, and all but the first find that the leases have
-//! moved. So their number is the sum, over the updates that were done, of the whole half seconds that each
-//! took; a stall of ten seconds gives twenty, whatever its cause. Where leases ended meanwhile, a second
-//! update may be done within the time of the first: that is one stall, and one failure less.
+//! Checks that stalls account for the number of failed lease updates.
 //!
-//! Where cores are busy a look comes late, by a twentieth at most, so there may be fewer. Not judged are
-//! stalls in which nobody knows what became of an update, and those during which the metastorage gets
-//! another leader or that are its first, for what the one before had asked is done or not done meanwhile.
-//! Source: Apache Ignite 3, `LeaseUpdater`.
+//! The lease updater runs every 500 ms (or the interval in parentheses) and issues an update even
+//! if the previous one has no response yet. All but the first then fail because their lease data is
+//! outdated. The number of failures is therefore the sum of the whole intervals that each
+//! successful update took: a 10 s stall causes 20 failures, whatever its cause. If leases expired
+//! meanwhile, a second update may succeed during the first. That counts as one stall with one
+//! failure fewer.
+//!
+//! On busy cores the updater runs up to 5% late, so there may be fewer failures. A stall is skipped
+//! if one of its updates has an unknown outcome. It is also skipped if the metastorage changes
+//! leader during it, or if it is a new leader's first stall, because the previous leader's updates
+//! may or may not take effect meanwhile. Source: Apache Ignite 3, `LeaseUpdater`.
 
 use grid::META;
 use grid::event::GridEvent;
@@ -19,33 +22,33 @@ use seed::registry::CheckWord;
 
 use crate::common::word::always;
 
-/// How often leases are looked at, unless a scenario says otherwise.
+/// The default interval between runs of the lease updater.
 pub(crate) const LOOK_NS: u64 = 500_000_000;
 
 pub const WORD: CheckWord = always(
-    "as many updates of leases fail as half seconds passed (or the time in parentheses) while one \
-     that was done had no answer",
+    "one lease update fails for every 500 ms (or the interval in parentheses) that a successful \
+     update spent waiting for its response",
     make,
 );
 
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let look_ns = argument.map_or(Ok(LOOK_NS), |text| parse_duration(text).map(nanos))?;
     if look_ns == 0 {
-        return Err("the time between two looks is more than nothing".into());
+        return Err("the update interval must be greater than 0".into());
     }
     Ok(Box::new(LeaseFailuresExplained { look_ns, ..LeaseFailuresExplained::default() }))
 }
 
-/// An update of leases that was asked for.
+/// One lease update request.
 #[derive(Clone, Copy, Debug)]
 struct Ask {
     host: usize,
     from: Time,
-    /// When it was answered, or known to be done.
+    /// When the response arrived or the update was known to have succeeded, whichever is later.
     to: Time,
-    /// How long it took until the leases were known as it wanted them; `None` if it failed.
+    /// The time until the node saw the updated leases, or `None` if the update failed.
     known_ns: Option<u64>,
-    /// Nobody knows what became of it.
+    /// Whether the outcome is unknown.
     lost: bool,
 }
 
@@ -53,12 +56,13 @@ struct Ask {
 struct LeaseFailuresExplained {
     look_ns: u64,
     asks: Vec<Ask>,
-    /// When the metastorage got a leader.
+    /// The times at which the metastorage elected a leader.
     led: Vec<Time>,
 }
 
-/// When what was done began and was known. Questions may overtake each other on their way: then a later
-/// one is done, and the stall began with the first that was open as well.
+/// Returns the interval from start to visibility of each successful update. Requests can be
+/// reordered in the network, so that a later one succeeds. Its interval then starts with the
+/// earliest request that was still pending.
 fn done(asks: &[Ask]) -> Vec<[Time; 2]> {
     let mut known = 0;
     let mut done = Vec::new();
@@ -72,7 +76,8 @@ fn done(asks: &[Ask]) -> Vec<[Time; 2]> {
     done
 }
 
-/// How long stalls were, given when what was done in them began and was known, and how many that were.
+/// Merges overlapping intervals of successful updates into stalls. Returns each stall's duration
+/// and number of successful updates.
 fn stalls(done: impl Iterator<Item = [Time; 2]>) -> Vec<(Time, u64)> {
     let mut stalls: Vec<([Time; 2], u64)> = Vec::new();
     for [from, to] in done {
@@ -92,7 +97,7 @@ impl LeaseFailuresExplained {
         self.asks.push(Ask { host, from, to, known_ns, lost: false });
     }
 
-    /// What was asked for in stalls that can be judged, by time.
+    /// Returns the updates of the stalls that can be checked, sorted by start time.
     fn judged(&self) -> Vec<Ask> {
         let mut asks = self.asks.clone();
         asks.sort_by_key(|ask| ask.from);
@@ -130,8 +135,8 @@ impl LeaseFailuresExplained {
             return Ok(());
         }
         let text = format!(
-            "{failed} updates of leases failed, but those that were done took {least} to {most} looks; the \
-             longest stall {} ms",
+            "{failed} lease updates failed, but stalls account for {least} to {most} failures; \
+             the longest stall took {} ms",
             millis(stalls.iter().map(|stall| stall.0).max().unwrap_or_default())
         );
         Err(Finding::at(judged[0].host, text))
@@ -145,8 +150,12 @@ impl Check for LeaseFailuresExplained {
         if let Some(GridEvent::LeaseAsked { took_ns, known_ns }) = fact.get() {
             self.asked(fact.host, fact.at - took_ns, *took_ns, *known_ns);
         } else if let Some(GridEvent::LeaseFailed) = fact.get() {
-            // It is said right after that it was asked.
-            self.asks.iter_mut().rfind(|ask| ask.host == fact.host).expect("asked").lost = true;
+            // This event directly follows the `LeaseAsked` event of the same update.
+            self.asks
+                .iter_mut()
+                .rfind(|ask| ask.host == fact.host)
+                .expect("the update was recorded")
+                .lost = true;
         } else if let Some(RaftEvent::Leader { group: META, .. }) = fact.get() {
             self.led.push(fact.at);
         }
@@ -168,7 +177,7 @@ mod tests {
         LeaseFailuresExplained { look_ns: LOOK_NS, ..LeaseFailuresExplained::default() }
     }
 
-    /// Updates that began at a time and took so long, all in ms; what is not done is refused.
+    /// Builds a check from updates given as (start in ms, duration in ms, whether it succeeded).
     fn check(asked: &[(u64, u64, bool)]) -> LeaseFailuresExplained {
         let mut check = new();
         for (at, took, done) in asked {
@@ -179,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn each_half_second_of_a_stall_is_one_failure() {
+    fn each_half_second_of_stall_causes_one_failure() {
         let stall = [(0, 1_200, true), (500, 700, false), (1_000, 200, false), (9_000, 20, true)];
         assert!(check(&stall).judge().is_ok());
         assert!(check(&stall[1..]).judge().is_err());
@@ -188,25 +197,25 @@ mod tests {
     }
 
     #[test]
-    fn a_later_question_may_be_the_one_that_is_done() {
+    fn later_request_may_succeed_first() {
         let first = [(0, 1_200, true), (500, 900, false), (1_000, 5_200, false)];
         let then = [(5_000, 1_300, false), (5_500, 900, false), (6_000, 300, true)];
         assert!(check(&[first, then].concat()).judge().is_ok());
-        // Refused before the later one was asked, for no reason.
+        // This update fails before the successful one starts, so nothing explains it.
         let mut wrong = then;
         wrong[0].1 = 20;
         assert!(check(&[first, wrong].concat()).judge().is_err());
     }
 
     #[test]
-    fn what_is_done_within_the_time_of_another_is_one_stall() {
+    fn overlapping_updates_form_one_stall() {
         let done = [[500 * MS, 4_800 * MS], [4_000 * MS, 4_800 * MS]];
         assert_eq!(stalls(done.into_iter()), [(4_300 * MS, 2)]);
     }
 
     #[test]
-    fn only_stalls_are_left_out_of_which_something_is_unknown() {
-        // One that nothing explains, and one that is as it should be.
+    fn only_stalls_with_uncertain_outcome_are_skipped() {
+        // One unexplained failure, followed by a stall with the expected failure.
         let asked = [(1_000, 20, false), (5_000, 700, true), (5_500, 200, false)];
         assert!(check(&asked).judge().is_err());
         let mut lost = check(&asked);

@@ -1,7 +1,7 @@
-//! What a client was told is done can be read: when it has loaded its rows it reads every partition and
-//! compares. No row of a batch that is done may be missing, and none may be there that nobody sent. A batch
-//! whose outcome is unknown may be there or not. Once all rows are loaded, every partition can be read; that
-//! they come to be loaded is `table_loaded`'s.
+//! Checks that acknowledged rows can be read back. After loading its rows, the client reads every
+//! partition and compares. No row of an acknowledged batch may be missing, and no row may exist
+//! that was never sent. A batch with an unknown outcome may be present or absent. Once all rows are
+//! loaded, every partition must be readable. `table_loaded` checks that the load completes.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use seed::registry::CheckWord;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "rows of batches that were acknowledged are in the table, and no others than were sent",
+    "the table contains all rows of acknowledged batches, and no rows that were never sent",
     plain::<RowsReadable>,
 );
 
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn missing_and_strange_rows_are_found() {
+    fn missing_and_unexpected_rows_fail() {
         let of =
             |missing, strange| StreamEvent::Compared { partition: 1, rows: 9, missing, strange };
         judge(5, &of(0, 0)).unwrap();

@@ -1,7 +1,6 @@
-//! Measures: how a client fared that streams rows. A load lasts until everything is answered, and with an
-//! index that is built afterwards until that is built; reading it back is not part of it. How evenly
-//! batches are answered is told by the rows that each tenth of a second brings: their standard deviation
-//! over their mean.
+//! Metrics of a client that streams rows. A load lasts until every batch has a response and any
+//! index that is built afterwards is complete. It excludes reading back. Unevenness is the
+//! coefficient of variation of the rows completed per 100 ms.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +15,13 @@ use crate::common::statistics::rate;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures a client that streams rows: load_time, stream_time, rows_loaded, row_rate, \
-     stream_in_flight_max, completions_cv, batches_failed, batches_repeated, rows_acked, rows_unacked",
+    "measures a streaming client: load_time, stream_time, rows_loaded, row_rate, \
+     stream_in_flight_max, completions_cv, batches_failed, batches_repeated, rows_acked, \
+     rows_unacked",
     plain::<Streams>,
 );
 
-/// Completions are counted in steps of this.
+/// The width of the time buckets in which completions are counted.
 const STEP: Time = 100_000_000;
 
 #[derive(Default)]
@@ -31,9 +31,9 @@ struct Streams {
     loaded: Option<(Time, u64)>,
     row_bytes: u64,
     in_flight: u64,
-    /// Rows that were answered, by step.
+    /// The number of completed rows in each time bucket.
     completions: BTreeMap<Time, u64>,
-    /// Rows of all batches, and of those that were acknowledged.
+    /// The number of rows in all batches.
     enlisted: u64,
     acked: u64,
     failed: u64,
@@ -61,7 +61,8 @@ impl Streams {
         }
     }
 
-    /// In thousandths; steps without any count.
+    /// Returns the coefficient of variation of completions, in thousandths. Empty buckets are
+    /// included.
     fn unevenness(&self) -> Option<u64> {
         let first = self.completions.first_key_value()?.0;
         let last = self.completions.last_key_value()?.0;
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn evenness_is_seen_by_tenths_of_a_second() {
+    fn unevenness_is_measured_in_100ms_buckets() {
         let mut even = Streams::default();
         let mut rough = Streams::default();
         for step in 0..10 {
@@ -127,12 +128,12 @@ mod tests {
         }
         rough.note(9 * STEP, &over(0));
         assert_eq!(even.unevenness(), Some(0));
-        // Two of ten steps have everything: the deviation is twice the mean.
+        // Two of ten buckets hold all rows, so the standard deviation is twice the mean.
         assert_eq!(rough.unevenness(), Some(2_000));
     }
 
     #[test]
-    fn every_measure_is_explained() {
+    fn description_lists_every_metric() {
         let mut check = Streams::default();
         check.note(1, &over(5));
         check.note(9, &StreamEvent::Streamed { rows: 5 });

@@ -1,6 +1,6 @@
-//! A client that streams rows into a table gets to the end of them. If it does not, the text says how far
-//! it got, whose disk has no room, which is the usual reason, and what nobody could read afterwards. That
-//! nothing is lost of what can be read is what `rows_readable` claims.
+//! Checks that a streaming client finishes loading its rows into the table. The violation gives the
+//! client's progress, the nodes with a full disk (the usual cause), and the number of unreadable
+//! partitions. `rows_readable` checks that no acknowledged rows are lost.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::common::node::node;
 use crate::common::word::{eventually, plain};
 
 pub const WORD: CheckWord = eventually(
-    "a client that streams rows into a table has loaded all of them in the end",
+    "a streaming client eventually loads all its rows into the table",
     plain::<TableLoaded>,
 );
 
@@ -23,9 +23,9 @@ struct TableLoaded {
     loaded: bool,
     done: u64,
     gave_up: bool,
-    /// Hosts without room on their disks.
+    /// Hosts whose disk is full.
     full: BTreeSet<usize>,
-    /// Partitions that could not be read when it was last tried.
+    /// Partitions whose last read failed.
     unread: BTreeSet<u32>,
 }
 
@@ -46,13 +46,16 @@ impl TableLoaded {
             return None;
         }
         let why = if self.gave_up { ", and its client gave up" } else { "" };
-        let mut text = format!("a table to be loaded: {} rows are there{why}", self.done);
+        let mut text = format!(
+            "the table was not loaded completely: {} rows were acknowledged{why}",
+            self.done
+        );
         if !self.full.is_empty() {
             let names: Vec<String> = self.full.iter().map(|host| node(*host)).collect();
-            text.push_str(&format!("; no room on the disk of {}", names.join(", ")));
+            text.push_str(&format!("; disk full on {}", names.join(", ")));
         }
         if !self.unread.is_empty() {
-            text.push_str(&format!("; partitions that cannot be read: {}", self.unread.len()));
+            text.push_str(&format!("; unreadable partitions: {}", self.unread.len()));
         }
         Some(text)
     }
@@ -80,7 +83,7 @@ impl Check for TableLoaded {
         self.awaits().map_or(Standing::Holds, Standing::Awaits)
     }
 
-    /// It tells of a load that is over.
+    /// The load is already over, so this check does not affect whether the cluster has recovered.
     fn is_back(&self, _: &View<'_>) -> Option<bool> {
         Some(true)
     }
@@ -91,19 +94,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn how_far_it_got_and_why_no_further_is_told() {
+    fn violation_gives_progress_and_cause() {
         let mut check = TableLoaded::default();
         check.note(&StreamEvent::Over { partition: 1, rows: 500, done: true, attempts: 1 });
         check.note(&StreamEvent::Over { partition: 1, rows: 500, done: false, attempts: 9 });
         check.note(&StreamEvent::GaveUp { rows: 500, of: 1_000 });
         check.full.insert(2);
         check.note(&StreamEvent::Unread { partition: 1 });
-        let text = check.awaits().expect("it is not loaded");
-        assert!(text.contains("500 rows are there, and its client gave up"), "{text}");
-        assert!(
-            text.ends_with("no room on the disk of n3; partitions that cannot be read: 1"),
-            "{text}"
-        );
+        let text = check.awaits().expect("the table is not loaded");
+        assert!(text.contains("500 rows were acknowledged, and its client gave up"), "{text}");
+        assert!(text.ends_with("disk full on n3; unreadable partitions: 1"), "{text}");
         check.note(&StreamEvent::Loaded { rows: 1_000 });
         assert_eq!(check.awaits(), None);
     }

@@ -1,7 +1,7 @@
-//! That all peers of a group are unavailable is said once by each node that asks it, not once for each
-//! command that is late: whoever counts these warnings counts partitions. With one replica nobody else can
-//! answer, so a node says it at most once for a group in a boot. Scenarios with more replicas do not use
-//! this. Source: Apache Ignite 3, `RaftGroupServiceImpl`.
+//! Checks that a node logs "all peers are unavailable" once per group, not once per late command,
+//! so that counting these warnings counts partitions. With one replica no other peer can respond,
+//! so a node warns at most once per group and boot. Scenarios with more replicas do not use this
+//! check. Source: Apache Ignite 3, `RaftGroupServiceImpl`.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "a node says at most once in a boot that nobody of a group with one replica answers",
+    "a node warns at most once per boot that a single-replica group is unavailable",
     plain::<UnavailableOnce>,
 );
 
@@ -28,7 +28,8 @@ impl UnavailableOnce {
             true => Ok(()),
             false => {
                 let name = node(host);
-                let text = format!("{name} says again that no peer of group {group} answers");
+                let text =
+                    format!("{name} warned again that all peers of group {group} are unavailable");
                 Err(Finding::at(host, text))
             }
         }
@@ -51,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn once_for_each_node_group_and_boot() {
+    fn one_warning_per_node_group_and_boot() {
         let mut check = UnavailableOnce::default();
         check.says(0, 1, 5).unwrap();
         check.says(0, 1, 6).unwrap();

@@ -1,8 +1,9 @@
-//! A client's command exits with 0 once everything is healed and the nodes have restarted from the final
-//! fault. During the load it may fail: a tool that loses its connection says so.
+//! Checks that a client's command exits with 0 after all faults are healed and the nodes have
+//! restarted from the final fault. During the load phase the command may fail, for example when it
+//! loses its connection.
 //!
-//! The verdict waits for the end of the run, so that lost data is reported before the failure that it causes.
-//! A command that never exits is reported by the engine.
+//! The violation is reported at the end of the run, so that data loss is reported before the
+//! command failure that it causes. The engine reports a command that never exits.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use crate::common::phase::enters;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "a client's command exits with 0 after everything is healed and all nodes have restarted",
+    "a client's command exits with 0 after all faults are healed and all nodes have restarted",
     plain::<CommandSucceeds>,
 );
 
@@ -39,7 +40,8 @@ impl Check for CommandSucceeds {
         }
         let reason = match fact.get() {
             Some(ProgramEvent::Ended { code }) => Some(format!(
-                "with {code} until `within` has passed; raise it if the server is only slow to recover"
+                "with exit code {code} until `within` has passed; raise `within` if the server \
+                 is just slow to recover"
             )),
             Some(ProgramEvent::Stuck { why }) => Some(format!("because {why}")),
             _ => None,
@@ -54,7 +56,8 @@ impl Check for CommandSucceeds {
                 let reason = self.reasons.get(&fact.host).map_or("", String::as_str);
                 let host = view.name(fact.host);
                 let text = format!(
-                    "a client fails though all is healed; `{command}` fails on {host} {reason}"
+                    "a client failed after all faults were healed; `{command}` fails on {host} \
+                     {reason}"
                 );
                 self.failure = Some(Finding::at(fact.host, text));
             }

@@ -1,7 +1,8 @@
-//! Looks for mistakes in a test of programs, as opposed to bugs in the programs: client output that cannot be
-//! judged, and a setup in which no client succeeds (a wrong port or protocol, a server that is bound to
-//! loopback or exits at startup). It runs in every scenario and fails none; a mistake makes the run `unknown`
-//! or `vacuous`. For `run --keep-history` it also renders the clients' history.
+//! Detects mistakes in the test setup, as opposed to bugs in the programs under test: client output
+//! that cannot be checked, and a setup in which no client succeeds (a wrong port or protocol, or a
+//! server that binds to loopback or exits at startup). It runs in every scenario and never fails a
+//! run. A mistake makes the run `unknown` or `vacuous`. It also renders the client history for
+//! `run --keep-history`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,16 +18,18 @@ use crate::common::word::{measured, plain};
 use crate::generic::client::history::ClientHistory;
 
 pub const WORD: CheckWord = measured(
-    "measures nothing; finds client output that cannot be judged, and setups in which no client succeeds",
+    "has no metrics; detects client output that cannot be checked, and setups in which no client \
+     succeeds",
     plain::<TestSetup>,
 );
 
-/// How many of its last lines are quoted of a server and of a client, and how much of each line.
+/// Limits on quoted output: the last lines of a server and of a client, and the characters per
+/// line.
 const SERVER_LINES: usize = 20;
 const CLIENT_LINES: usize = 5;
 const LINE_CHARS_MAX: usize = 300;
 
-/// Attempts of one kind.
+/// The number of attempts and successes for one kind of operation or command.
 #[derive(Clone, Copy, Default)]
 struct Attempts {
     made: u64,
@@ -39,13 +42,13 @@ impl Attempts {
     }
 }
 
-/// What one host has shown of itself.
+/// One host's output, listening addresses and failure.
 #[derive(Default)]
 struct HostOutput {
     last_lines: VecDeque<String>,
-    /// The addresses that it listens on, and whether each is a loopback address.
+    /// The addresses that the host listens on, and whether each is a loopback address.
     listens: BTreeSet<(String, bool)>,
-    /// How its program last ended, or why it is not served.
+    /// How the host's program last exited, or why its requests failed.
     trouble: Option<String>,
 }
 
@@ -60,12 +63,13 @@ struct TestSetup {
     /// Commands that exited: during the load, and after the final fault.
     load_commands: Attempts,
     final_commands: Attempts,
-    /// Whether the run has something that this check cannot assess: clients of another kind, or a node that
-    /// is not a program and has failed.
+    /// Whether the run has something that this check cannot assess: clients that are not programs,
+    /// or a failed node that is not a program.
     is_foreign: bool,
-    /// The clients whose current run has had an operation succeed.
+    /// The clients with at least one successful operation in their current run.
     is_served: BTreeSet<usize>,
-    /// A client whose run was served and failed all the same, before any fault had an effect.
+    /// Describes a client run that had a successful operation but still failed, before any fault
+    /// had an effect.
     failed_by_itself: Option<String>,
     rejected: Option<String>,
     /// The history and the faults, if the run has an observer.
@@ -155,7 +159,8 @@ impl TestSetup {
             }
             HistoryEvent::Rejected { line, why } => {
                 let host = view.name(host);
-                let text = || format!("{host} printed a line that cannot be judged: {why}\n{line}");
+                let text =
+                    || format!("{host} printed a line that cannot be checked: {why}\n{line}");
                 self.rejected.get_or_insert_with(text);
             }
             _ => {}
@@ -174,7 +179,7 @@ impl TestSetup {
         if self.clients.is_empty() {
             return self.servers(view).any(|(_, host)| host.trouble.is_some());
         }
-        // A server that answers reads and refuses writes has not been tested either.
+        // A server that serves reads but rejects all writes has not been tested either.
         let decisive = [self.writes, self.reads].into_iter().find(|attempts| attempts.made > 0);
         let has_ended = view.instants().load_ended.is_some();
         match decisive {
@@ -189,7 +194,7 @@ impl TestSetup {
         self.hosts.range(..view.nodes()).map(|(index, host)| (*index, host))
     }
 
-    /// The likely cause, followed by the last lines of a server and of a client.
+    /// Returns the likely cause, followed by the last output lines of a server and of a client.
     fn diagnosis(&self, view: &View<'_>) -> String {
         let exited = self.servers(view).find(|(_, host)| host.trouble.is_some());
         let server = exited.or_else(|| self.servers(view).next());
@@ -201,8 +206,10 @@ impl TestSetup {
         };
         let mut causes: Vec<String> = exited.and_then(trouble).into_iter().collect();
         if exited.is_none() {
-            let attempts =
-                format!("none of {} operations succeeded", self.writes.made + self.reads.made);
+            let attempts = format!(
+                "{} attempted, none succeeded",
+                host::human::counted(self.writes.made + self.reads.made, "operations")
+            );
             let otherwise =
                 if self.operations() > 0 { &attempts } else { "no client command finished" };
             causes.push(client.and_then(trouble).unwrap_or_else(|| otherwise.to_string()));
@@ -229,7 +236,7 @@ impl TestSetup {
     }
 }
 
-/// Where a server listens.
+/// Describes the addresses that a server listens on.
 fn listening(name: &str, host: &HostOutput) -> String {
     let address = |(address, is_loopback): &(String, bool)| {
         let note = if *is_loopback { " (loopback, which other hosts cannot reach)" } else { "" };
@@ -237,7 +244,8 @@ fn listening(name: &str, host: &HostOutput) -> String {
     };
     if host.listens.is_empty() {
         return format!(
-            "{name} listens on no port (if it is slow to start, raise `boot` or the duration)"
+            "{name} is not listening on any port (if it is slow to start, raise `boot` or the \
+             duration)"
         );
     }
     format!("{name} listens on {}", host.listens.iter().map(address).collect::<Vec<_>>().join(", "))
@@ -281,7 +289,7 @@ impl Check for TestSetup {
         if let Some(text) =
             self.failed_by_itself.as_ref().filter(|_| self.load_commands.succeeded == 0)
         {
-            return evidence.gap(format!("every client run of the load failed; {text}"));
+            return evidence.gap(format!("every client run in the load phase failed; {text}"));
         }
         if self.operations() > 0 {
             let failures = [

@@ -1,7 +1,6 @@
-//! Whether programs got an answer to everything that they asked of their machine. A call that the simulated
-//! host does not know fails as on a kernel that is too old; most programs have another way then, and some
-//! do something else than they would do in reality. So a run in which that happened proves nothing: its
-//! verdict is `unknown`.
+//! Detects unsupported syscalls. A syscall that the simulated host does not implement fails as it
+//! would on an old kernel. Most programs then use a fallback, but some behave differently than they
+//! would on a real host. Such a run proves nothing, so its verdict is `unknown`.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +11,7 @@ use seed::registry::CheckWord;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures system calls of programs that have no answer here; a run with one is no pass",
+    "counts the unsupported syscalls that programs make; a run with one cannot pass",
     plain::<Unanswered>,
 );
 
@@ -36,12 +35,10 @@ impl Check for Unanswered {
     }
 
     fn conclude(&mut self, _: &View<'_>) -> Conclusion {
-        let said = |(call, program): &(u64, String)| format!("{program} makes system call {call}");
+        let said = |(call, program): &(u64, String)| format!("{program} made syscall {call}");
         match self.calls.first() {
             None => Conclusion::Holds,
-            Some(first) => {
-                Conclusion::Undecided(format!("{}, which has no answer here", said(first)))
-            }
+            Some(first) => Conclusion::Undecided(format!("{}, which is unsupported", said(first))),
         }
     }
 

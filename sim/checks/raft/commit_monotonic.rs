@@ -1,10 +1,10 @@
-//! What is committed stays committed: a node's commit index never goes back while it runs, and all
-//! nodes that know a position to be committed know the same entry there, with the same history
+//! Checks that committed entries stay committed. A node's commit index never decreases while the
+//! node runs. All nodes that have committed an index have the same entry there, and the same log
 //! before it.
 //!
-//! Across a restart the index may go back, for Raft does not make it durable; what it stands for
-//! may not change. Positions far behind the newest are forgotten. Source: Raft, section 5.3;
-//! Kafka's KRaft simulation (`MonotonicHighWatermark`, `ConsistentCommittedData`).
+//! The commit index may decrease across a restart, because Raft does not persist it, but the
+//! committed entries must not change. Indexes far behind the newest are forgotten. Source: Raft,
+//! section 5.3; Kafka's KRaft simulation (`MonotonicHighWatermark`, `ConsistentCommittedData`).
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::raft::group::of_group;
 use crate::raft::log_matching::Window;
 
 pub const WORD: CheckWord = always(
-    "a node's commit index never goes back, and nodes agree on what is committed",
+    "a node's commit index never decreases, and all nodes agree on the committed entries",
     plain::<CommitMonotonic>,
 );
 
@@ -29,7 +29,7 @@ struct Commit {
     host: usize,
 }
 
-/// Per group what is committed, and up to where each node knows it.
+/// The committed entries of each group, and the commit index of each (group, host).
 #[derive(Default)]
 struct CommitMonotonic {
     commits: BTreeMap<u32, Window<Commit>>,
@@ -61,7 +61,7 @@ impl CommitMonotonic {
             return Ok(());
         }
         let text = format!(
-            "{} and {} know different entries committed at {index}{}, of terms {} and {}",
+            "{} and {} committed different entries at index {index}{}, with terms {} and {}",
             node(first.host),
             node(commit.host),
             of_group(group),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_and_restarts_are_fine() {
+    fn advancing_and_restarting_pass() {
         let mut check = CommitMonotonic::default();
         check.learns(0, 3, commit(1, 30, 0)).unwrap();
         check.learns(0, 5, commit(1, 50, 0)).unwrap();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn going_back_is_found() {
+    fn decreasing_commit_index_fails() {
         let mut check = CommitMonotonic::default();
         check.learns(0, 5, commit(1, 50, 0)).unwrap();
         let finding = check.learns(0, 3, commit(1, 30, 0)).unwrap_err();
@@ -121,12 +121,12 @@ mod tests {
     }
 
     #[test]
-    fn disagreement_is_found_across_restarts() {
+    fn disagreement_across_restarts_fails() {
         let mut check = CommitMonotonic::default();
         check.learns(0, 5, commit(1, 50, 0)).unwrap();
         check.recovers(0, 0, 0);
         let finding = check.learns(0, 5, commit(2, 51, 1)).unwrap_err();
         assert_eq!(finding.hosts, [0, 1]);
-        assert!(finding.text.ends_with("committed at 5, of terms 1 and 2"), "{}", finding.text);
+        assert!(finding.text.ends_with("at index 5, with terms 1 and 2"), "{}", finding.text);
     }
 }

@@ -1,10 +1,10 @@
-//! All nodes go through the same configurations in the same order; each is in force only where the
-//! entry that makes it so is committed; and from one set of voters to another there is a way only
-//! through a joint configuration, so any two majorities that follow each other share a member.
+//! Checks that all nodes go through the same configurations in the same order, and that a
+//! configuration takes effect only after its entry is committed. The voters may change only through
+//! a joint configuration, so that any two consecutive majorities overlap.
 //!
-//! A node that boots or installs a snapshot states the configuration of that log position, which
-//! must be the one that was in force there. Left out: that only one change is under way
-//! (`one_change_at_a_time`), and whether members stay within reach. Source: Ongaro's thesis, 4.3.
+//! A node that boots or installs a snapshot reports the configuration at that log index, which must
+//! be the one that was in effect there. Not checked: that only one change is in progress (see
+//! `one_change_at_a_time`), and whether members stay reachable. Source: Ongaro's thesis, 4.3.
 
 use std::collections::BTreeMap;
 
@@ -18,30 +18,30 @@ use crate::raft::configs::Config;
 use crate::raft::group::of_group;
 
 pub const WORD: CheckWord = always(
-    "nodes go through the same configurations, each once it is committed, and change voters only \
-     through a joint one",
+    "all nodes go through the same configurations, use each only after it is committed, and \
+     change voters only through a joint configuration",
     plain::<ConfigAgreed>,
 );
 
 #[derive(Default)]
 struct Group {
     committed: u64,
-    /// The configuration from each index on, and who stated it first.
+    /// The configuration that starts at each log index, and the host that first reported it.
     known: BTreeMap<u64, (usize, Config)>,
 }
 
-/// Commits and configurations of each group.
+/// The commit index and configurations of each group.
 #[derive(Default)]
 struct ConfigAgreed {
     groups: BTreeMap<u32, Group>,
 }
 
-/// Whether two configurations say the same.
+/// Whether two configurations have the same members in the same roles.
 fn same(a: &Config, b: &Config) -> bool {
     (a.voters, a.outgoing, a.learners) == (b.voters, b.outgoing, b.learners)
 }
 
-/// Whether the one may come right after the other.
+/// Whether `after` may directly follow `before`.
 fn follows(before: &Config, after: &Config) -> bool {
     let enters = !before.is_joint() && after.outgoing == before.voters;
     let leaves = before.is_joint()
@@ -62,7 +62,8 @@ impl ConfigAgreed {
         let index = config.index;
         if index > group.committed {
             let text = format!(
-                "{name} goes by the configuration{of} of entry {index}, and only {} is committed",
+                "{name} uses the configuration{of} at index {index}, but the commit index is \
+                 only {}",
                 group.committed
             );
             return Err(Finding::at(host, text));
@@ -73,13 +74,13 @@ impl ConfigAgreed {
         }
         if let Some((other, _)) = known {
             let text = format!(
-                "{name} and {} go by different configurations{of} from {index} on",
+                "{name} and {} use different configurations{of} from index {index} on",
                 node(other)
             );
             return Err(Finding { hosts: vec![host, other], text });
         }
         let before = group.known.range(..index).next_back().map(|(_, (_, config))| config);
-        // Whoever led has stated each change before anybody could state a later one.
+        // The leader reports each change before any node can report a later one.
         let is_newest = group.known.range(index + 1..).next().is_none();
         let fits = before.is_none_or(|before| match is_newest {
             true => follows(before, &config),
@@ -89,8 +90,10 @@ impl ConfigAgreed {
             group.known.insert(index, (host, config));
             return Ok(());
         }
-        let text =
-            format!("{name} goes by a configuration{of} from {index} on that nothing leads to");
+        let text = format!(
+            "{name} uses a configuration{of} at index {index} that cannot follow the \
+                 previous one"
+        );
         Err(Finding::at(host, text))
     }
 }
@@ -119,7 +122,7 @@ mod tests {
         Config { index, voters, outgoing, learners }
     }
 
-    /// n1 to n3 voted from the beginning, and n1 has gone to n3, n4 and n5.
+    /// Returns a check in which n1 has seen the voters change from n1, n2, n3 to n3, n4, n5.
     fn changed() -> ConfigAgreed {
         let mut check = ConfigAgreed::default();
         check.states(1, 0, config(0, 0b111, 0, 0)).unwrap();
@@ -130,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn others_go_the_same_way_and_snapshots_join_it() {
+    fn same_sequence_and_matching_snapshots_pass() {
         let mut check = changed();
         check.states(1, 1, config(0, 0b111, 0, 0)).unwrap();
         check.states(1, 1, config(10, 0b11100, 0b111, 0b10)).unwrap();
@@ -140,20 +143,23 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_that_is_not_committed_is_found() {
+    fn uncommitted_configuration_fails() {
         let finding = changed().states(1, 2, config(21, 0b11111, 0b11100, 0)).unwrap_err();
-        let text = "n3 goes by the configuration of entry 21, and only 20 is committed";
+        let text = "n3 uses the configuration at index 21, but the commit index is only 20";
         assert_eq!(finding.text, text);
     }
 
     #[test]
-    fn disagreement_and_shortcuts_are_found() {
+    fn disagreement_and_invalid_transitions_fail() {
         assert!(changed().states(1, 1, config(10, 0b11101, 0b111, 0)).is_err());
         let direct = changed().states(1, 0, config(15, 0b111, 0, 0)).unwrap_err();
-        assert!(direct.text.contains("nothing leads to"), "{}", direct.text);
-        assert!(changed().states(1, 0, config(15, 0b111, 0b110, 0)).is_err(), "other old voters");
+        assert!(direct.text.contains("cannot follow the previous one"), "{}", direct.text);
+        assert!(
+            changed().states(1, 0, config(15, 0b111, 0b110, 0)).is_err(),
+            "the outgoing voters differ"
+        );
         let learner = config(15, 0b11110, 0, 0);
-        assert!(changed().states(1, 0, learner).is_err(), "a learner that votes");
+        assert!(changed().states(1, 0, learner).is_err(), "a learner became a voter directly");
         let late = changed().states(1, 4, config(11, 0b11100, 0, 0b10)).unwrap_err();
         assert_eq!(late.hosts, [4]);
     }

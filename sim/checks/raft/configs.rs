@@ -1,18 +1,20 @@
-//! No word: who belongs to a group, as the nodes state it, for the checks that count majorities.
+//! Tracks each group's membership as the nodes report it, for checks that count majorities. This
+//! module is not a check itself.
 //!
-//! Each node goes by a configuration of its own until it learns of a later one; the newest is that
-//! of the greatest log index which any node has stated. As long as nobody has stated one, all
-//! nodes vote. Sets are bits, the first host the lowest; hosts beyond the 64th are not counted.
+//! Each node uses its own configuration until it learns of a later one. The newest configuration is
+//! the one with the highest log index that any node has reported. Until one is reported, all nodes
+//! vote. Sets of hosts are bitmasks with the first host in the lowest bit, so only the first 64
+//! hosts count.
 
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::check::Fact;
 
-/// A configuration.
+/// A Raft membership configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Config {
-    /// The entry or snapshot that made it so.
+    /// The log index of the entry or snapshot that introduced it.
     pub(crate) index: u64,
     pub(crate) voters: u64,
     /// The old voters of a joint configuration.
@@ -36,7 +38,7 @@ fn majority(set: u64, counts: &impl Fn(usize) -> bool) -> bool {
 }
 
 impl Config {
-    /// The configuration that a fact states.
+    /// Returns the configuration that a `ConfigChanged` event reports.
     pub(crate) fn stated(event: &RaftEvent) -> Option<Config> {
         match event {
             RaftEvent::ConfigChanged { index, voters, outgoing, learners, .. } => Some(Config {
@@ -53,17 +55,18 @@ impl Config {
         self.outgoing != 0
     }
 
-    /// Whether the host has a vote.
+    /// Whether the host is a voter, in either half of a joint configuration.
     pub(crate) fn votes(&self, host: usize) -> bool {
         holds(self.voters | self.outgoing, host)
     }
 
-    /// Whether the host is to hold the log.
+    /// Whether the host is a voter or a learner.
     pub(crate) fn belongs(&self, host: usize) -> bool {
         self.votes(host) || holds(self.learners, host)
     }
 
-    /// Whether the hosts that count are a majority, in a joint configuration one of either half.
+    /// Whether the hosts selected by `is_included` are a majority. A joint configuration needs a
+    /// majority of both halves.
     pub(crate) fn has_quorum(&self, counts: impl Fn(usize) -> bool) -> bool {
         majority(self.voters, &counts) && (!self.is_joint() || majority(self.outgoing, &counts))
     }
@@ -77,7 +80,7 @@ pub(crate) struct Configs {
 }
 
 impl Configs {
-    /// A node states the configuration that it goes by.
+    /// Records the configuration that `host` now uses.
     pub(crate) fn note(&mut self, host: usize, config: Config) {
         self.by_host.insert(host, config);
         if self.newest.is_none_or(|newest| newest.index <= config.index) {
@@ -85,19 +88,19 @@ impl Configs {
         }
     }
 
-    /// Takes notice of a fact about the group.
+    /// Records the configuration that `event` reports, if any. Returns whether there was one.
     pub(crate) fn observe(&mut self, fact: &Fact<'_>, event: &RaftEvent) -> bool {
         let stated = Config::stated(event);
         stated.into_iter().for_each(|config| self.note(fact.host, config));
         stated.is_some()
     }
 
-    /// What a node goes by.
+    /// The configuration that `host` uses.
     pub(crate) fn of(&self, host: usize) -> Option<&Config> {
         self.by_host.get(&host)
     }
 
-    /// The newest one.
+    /// The configuration with the highest log index.
     pub(crate) fn newest(&self) -> Option<&Config> {
         self.newest.as_ref()
     }
@@ -112,23 +115,23 @@ mod tests {
     }
 
     #[test]
-    fn a_joint_configuration_needs_both_majorities() {
+    fn joint_configuration_needs_both_majorities() {
         let joint = config(5, 0b11100, 0b00111);
         assert!(joint.has_quorum(|host| host == 0 || host == 2 || host == 3));
-        assert!(!joint.has_quorum(|host| host >= 2), "one of the old three");
-        assert!(!joint.has_quorum(|host| host <= 2), "one of the new three");
+        assert!(!joint.has_quorum(|host| host >= 2), "only one of the three old voters");
+        assert!(!joint.has_quorum(|host| host <= 2), "only one of the three new voters");
         assert!(joint.votes(0) && joint.votes(4) && !joint.votes(5) && joint.belongs(5));
     }
 
     #[test]
-    fn a_majority_is_more_than_half_and_learners_count_nothing() {
+    fn majority_is_more_than_half_and_excludes_learners() {
         let four = config(5, 0b1111, 0);
         assert!(!four.has_quorum(|host| host < 2 || host == 5));
         assert!(four.has_quorum(|host| host < 3));
     }
 
     #[test]
-    fn a_node_that_restarts_from_an_old_one_does_not_make_it_the_newest() {
+    fn older_configuration_does_not_replace_newest() {
         let mut configs = Configs::default();
         configs.note(0, config(0, 0b111, 0));
         configs.note(0, config(9, 0b110, 0));

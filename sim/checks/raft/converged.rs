@@ -1,11 +1,11 @@
-//! After everything is healed every member of the group runs again and has put the same log through its state
-//! machine, up to all that is known to be committed. Nobody is left behind by a lost snapshot, a
-//! stuck queue, or a leader that forgot a follower. Members are the voters and learners of the newest
-//! configuration; one that is joint still is to be left. Other nodes may be anywhere.
+//! Checks that after all faults are healed, every member of a group is running and has applied the
+//! same log up to the highest known commit index. This detects a node left behind by a lost
+//! snapshot, a stuck queue, or a leader that forgot a follower. Members are the voters and learners
+//! of the newest configuration, which must no longer be joint. Other nodes are ignored.
 //!
-//! The text says who lags, and by how much. A node that does not come back is awaited as well,
-//! unless it refused to serve from a damaged disk. Left out: what the states are
-//! (`state_machine_safety`) and whether clients get answers.
+//! The violation names the lagging nodes and their lag. A node that stays down also fails the
+//! check, unless it refused to serve from a damaged disk. Not checked: the contents of the state
+//! machines (see `state_machine_safety`), and whether clients get responses.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +20,11 @@ use crate::raft::configs::Configs;
 use crate::raft::group::of_group;
 
 pub const WORD: CheckWord = eventually(
-    "once everything is healed, all members apply the same log up to its committed end",
+    "after all faults are healed, all members apply the same log up to the commit index",
     plain::<Converged>,
 );
 
-/// How far a node has applied, and the chain hash there if it was stated.
+/// A node's last applied index, and the chain hash at that index if the node reported it.
 type Applied = (u64, Option<u64>);
 
 #[derive(Default)]
@@ -34,33 +34,33 @@ struct Group {
     configs: Configs,
 }
 
-/// How far each node is, in each group; dead ones are absent.
+/// The progress of each running node in each group.
 #[derive(Default)]
 struct Converged {
     groups: BTreeMap<u32, Group>,
 }
 
 impl Group {
-    /// What is still to happen with these nodes; `None` if they are equal.
+    /// Describes why `nodes` have not converged, or returns `None` if they have.
     fn awaits(&self, nodes: impl Iterator<Item = usize>) -> Option<String> {
         let furthest = self.applied.values().map(|a| a.0).max().unwrap_or(0).max(self.committed);
         let newest = self.configs.newest();
         let mut lags = Vec::new();
         if newest.is_some_and(|config| config.is_joint()) {
-            lags.push("a joint configuration is to be left".to_string());
+            lags.push("the configuration is still joint".to_string());
         }
         let mut first: Option<(usize, u64)> = None;
         for host in nodes.filter(|host| newest.is_none_or(|c| c.belongs(*host))) {
             let name = node(host);
             match self.applied.get(&host) {
-                None => lags.push(format!("{name} is not back")),
+                None => lags.push(format!("{name} has not recovered")),
                 Some((index, _)) if *index < furthest => {
                     let missing = furthest - index;
                     lags.push(format!("{name} has applied {index} of {furthest}, {missing} to go"));
                 }
                 Some((_, Some(chain))) => match first {
                     Some((other, known)) if known != *chain => {
-                        lags.push(format!("{name} and {} differ at {furthest}", node(other)));
+                        lags.push(format!("{name} and {} differ at index {furthest}", node(other)));
                     }
                     _ => first = Some((host, *chain)),
                 },
@@ -74,7 +74,11 @@ impl Group {
 impl Converged {
     fn awaits(&self, nodes: impl Iterator<Item = usize> + Clone) -> Option<String> {
         let of = |(id, group): (&u32, &Group)| {
-            Some(format!("equal logs{}: {}", of_group(*id), group.awaits(nodes.clone())?))
+            Some(format!(
+                "the logs{} have not converged: {}",
+                of_group(*id),
+                group.awaits(nodes.clone())?
+            ))
         };
         self.groups.iter().find_map(of)
     }
@@ -132,45 +136,48 @@ mod tests {
     }
 
     #[test]
-    fn equal_logs_have_converged_also_if_one_came_from_a_snapshot() {
+    fn equal_logs_converge_even_if_restored_from_snapshot() {
         assert_eq!(group(9, &[(9, Some(90)), (9, None), (9, Some(90))]).awaits(0..3), None);
         assert_eq!(Converged::default().awaits(0..3), None);
     }
 
     #[test]
-    fn who_lags_and_by_how_much_is_named() {
+    fn violation_names_lagging_nodes() {
         let awaited =
             group(500, &[(500, Some(1)), (488, Some(2))]).awaits(0..3).expect("not equal");
-        assert_eq!(awaited, "n2 has applied 488 of 500, 12 to go; n3 is not back");
+        assert_eq!(awaited, "n2 has applied 488 of 500, 12 to go; n3 has not recovered");
         let all_behind = group(500, &[(499, Some(1)), (499, Some(1))]).awaits(0..2);
         assert!(all_behind.is_some());
     }
 
     #[test]
-    fn equal_length_is_not_equality() {
+    fn different_logs_of_equal_length_do_not_converge() {
         let awaited = group(9, &[(9, Some(90)), (9, Some(91))]).awaits(0..2).expect("not equal");
-        assert_eq!(awaited, "n2 and n1 differ at 9");
+        assert_eq!(awaited, "n2 and n1 differ at index 9");
     }
 
     #[test]
-    fn only_members_are_awaited() {
+    fn only_members_must_converge() {
         let at = |index| Some((index, Some(index)));
         let mut group = group(9, &[]);
         group.applied.extend([at(9), at(4), at(9)].into_iter().flatten().enumerate());
         let config = |index, outgoing| Config { index, voters: 0b101, outgoing, learners: 0 };
         group.configs.note(0, config(3, 0b111));
-        let awaited = group.awaits(0..3).expect("it is joint");
-        assert!(awaited.contains("is to be left") && awaited.contains("n2 has applied 4"));
+        let awaited = group.awaits(0..3).expect("the configuration is joint");
+        assert!(awaited.contains("is still joint") && awaited.contains("n2 has applied 4"));
         group.configs.note(0, config(4, 0));
         assert_eq!(group.awaits(0..3), None);
     }
 
     #[test]
-    fn a_dead_node_is_awaited() {
+    fn node_that_is_down_has_not_converged() {
         let mut check = Converged::default();
         check.groups.insert(0, group(9, &[(9, Some(90)), (9, Some(90))]));
         check.dies(1);
-        assert_eq!(check.awaits(0..2).expect("awaited"), "equal logs: n2 is not back");
-        assert_eq!(check.awaits(0..1), None, "nobody waits for one that refused to serve");
+        assert_eq!(
+            check.awaits(0..2).expect("n2 is down"),
+            "the logs have not converged: n2 has not recovered"
+        );
+        assert_eq!(check.awaits(0..1), None, "a node that refused to serve is ignored");
     }
 }

@@ -8,8 +8,8 @@ use seed::check::{Check, Fact};
 
 use crate::common::counter::seen_except;
 
-/// Makes a check that counts the facts for which `sees` is true. It skips the events that are emitted for
-/// every log entry.
+/// Creates a check that counts the events for which `is_match` is true. It skips the events that
+/// are emitted for every log entry.
 pub(super) fn seen(
     argument: Option<&str>,
     sees: impl FnMut(&Fact<'_>) -> bool + Send + 'static,

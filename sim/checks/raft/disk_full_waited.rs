@@ -1,8 +1,8 @@
-//! Should be seen now and then: a node had no room on its disk for the log, waited, and went on when
-//! there was room again. Without that, a sweep has not tested a full disk, or only nodes that gave
-//! up on one.
+//! Coverage check: a node's disk was too full for its log, and the node waited and resumed once
+//! space was available. A sweep without this has not tested a full disk, or only nodes that gave up
+//! on one.
 //!
-//! The end of the wait counts, not its beginning. What follows the blackout does not count.
+//! The end of the wait is counted, not its start. Events after the final fault do not count.
 
 use raft_driver::event::RaftEvent;
 use seed::check::Fact;
@@ -12,7 +12,7 @@ use crate::common::word::sometimes;
 use crate::raft::counter::seen;
 
 pub const WORD: CheckWord =
-    sometimes("a node waited for room on its disk and then went on", |a| seen(a, sees));
+    sometimes("a node waited for disk space and then resumed", |a| seen(a, sees));
 
 fn sees(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(RaftEvent::DiskRoom { .. }))
@@ -24,7 +24,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn a_wait_that_ended_counts() {
+    fn only_finished_wait_counts() {
         let full = RaftEvent::DiskFull { group: 0, segment: 3 };
         let room = RaftEvent::DiskRoom { group: 0, waited_ns: 5 };
         assert_eq!(count(sees, &[(0, &full)]), 0);

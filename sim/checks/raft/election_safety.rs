@@ -1,8 +1,9 @@
-//! At most one leader per term. Leaders may overlap in time, an old one may not know yet that it is
-//! deposed, but each term belongs to one node: everything else in Raft rests on that.
+//! Checks that each term has at most one leader, which all of Raft's other guarantees depend on.
+//! Leaders of different terms may overlap in time, because an old leader may not have noticed that
+//! it was deposed.
 //!
-//! It looks at elections that were won, not at votes; a double vote that changed no outcome is the
-//! business of `one_vote_per_term`. Source: Raft, section 5.2, "Election Safety"; Kafka's KRaft
+//! The check examines election results, not votes. `one_vote_per_term` detects a double vote that
+//! did not change the result. Source: Raft, section 5.2, "Election Safety"; Kafka's KRaft
 //! simulation checks the same after each event (`SingleLeader`).
 
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use crate::raft::group::of_group;
 
 pub const WORD: CheckWord = always("a term has at most one leader", plain::<ElectionSafety>);
 
-/// Who won, by (group, term).
+/// The winner of each (group, term).
 #[derive(Default)]
 struct ElectionSafety {
     winners: BTreeMap<(u32, u64), usize>,
@@ -53,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn terms_and_groups_have_leaders_of_their_own() {
+    fn different_terms_and_groups_may_have_different_leaders() {
         let mut check = ElectionSafety::default();
         for (group, term, host) in [(0, 1, 0), (0, 2, 1), (1, 2, 2), (0, 2, 1)] {
             assert_eq!(check.wins(group, term, host), Ok(()));
@@ -61,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_leader_of_a_term_is_found() {
+    fn second_leader_in_a_term_fails() {
         let mut check = ElectionSafety::default();
         check.wins(0, 4, 0).unwrap();
         let finding = check.wins(0, 4, 2).unwrap_err();

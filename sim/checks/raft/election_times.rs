@@ -1,12 +1,14 @@
-//! Measures: how long one election takes. It begins when a leader dies, the first one of the run that
-//! does; where none dies it begins when the last node has read its disk, with all timers fresh. It is
-//! won when somebody becomes leader who lasts: whom a majority of the nodes then follows, itself
-//! included, or who commits an entry of its term. Who is deposed before that has led nobody. It is
-//! heard when the first of the others follows.
+//! Metrics of the duration of one election.
 //!
-//! `election_won` is what AvailSim counts, `election_heard` what the Raft paper's figure 16 counts.
-//! `elections_split` counts the terms in between in which somebody stood and nobody won. Left out:
-//! later deaths, groups that elect at the same time.
+//! The election starts at the run's first leader failure. If no leader fails, it starts when the
+//! last node has recovered from disk, with all timers fresh. It is *won* when a stable leader is
+//! elected: one that a majority (including itself) then follows, or that commits an entry of its
+//! term. A leader that is deposed before that does not count. It is *heard* when the first other
+//! node follows the winner.
+//!
+//! `election_won` is what AvailSim measures, and `election_heard` is what figure 16 of the Raft
+//! paper measures. `elections_split` counts the terms in between that had a candidate but no
+//! winner. Not measured: later leader failures, and concurrent elections in several groups.
 //! Sources: the Raft paper, section 9.3; AvailSim (Ongaro's dissertation, section 9.4).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,13 +23,13 @@ use crate::common::node::death;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures one election: election_won and election_heard, from the first death of a leader, or \
-     else from the boot of all, to a leader that lasts and to who follows it first; \
-     elections_split, terms in between that nobody won",
+    "measures one election, from the first leader failure or else from the boot of all nodes: \
+     election_won (until a stable leader is elected), election_heard (until its first follower), \
+     elections_split (terms in between without a winner)",
     plain::<ElectionTimes>,
 );
 
-/// Who won a term, and when somebody else first followed.
+/// The winner of a term, and when the first other node followed it.
 #[derive(Debug)]
 struct Won {
     host: usize,
@@ -36,7 +38,7 @@ struct Won {
     followers: BTreeSet<usize>,
 }
 
-/// What the election came to: times since its beginning, and terms without a winner.
+/// The result of the election: times since its start, and the number of terms without a winner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Election {
     won: Time,
@@ -48,11 +50,11 @@ struct Election {
 struct ElectionTimes {
     /// When the election began.
     from: Time,
-    /// A leader has died.
+    /// Whether a leader has failed.
     died: bool,
-    /// The last lasting leader.
+    /// The most recent stable leader.
     leader: Option<usize>,
-    /// Terms since `from` in which somebody stood, with who won them.
+    /// The terms since `start` that had a candidate, each with its winner if any.
     terms: BTreeMap<u64, Option<Won>>,
     result: Option<Election>,
 }
@@ -82,7 +84,8 @@ impl ElectionTimes {
         self.terms.insert(term, Some(won));
     }
 
-    /// Somebody follows; with so many nodes in all it may be the one that makes a majority.
+    /// Records that `host` follows `leader`, which becomes stable once it has a majority of the
+    /// `nodes` nodes.
     fn follows(&mut self, host: usize, (leader, term): (u64, u64), at: Time, nodes: usize) {
         let won = self.terms.get_mut(&term).and_then(Option::as_mut);
         let Some(won) = won.filter(|won| won.host as u64 + 1 == leader && won.host != host) else {
@@ -95,7 +98,7 @@ impl ElectionTimes {
         }
     }
 
-    /// The host that won the term leads a majority.
+    /// Marks `host` as a stable leader if it won `term`, and records the result.
     fn lasts(&mut self, host: usize, term: u64) {
         let Some(Some(won)) = self.terms.get(&term) else { return };
         if won.host != host || self.result.is_some() {
@@ -161,20 +164,20 @@ mod tests {
     }
 
     #[test]
-    fn it_begins_with_the_last_boot_and_needs_a_majority() {
+    fn election_starts_at_last_boot_and_needs_majority() {
         let mut times = elected();
         assert_eq!(times.result, None, "two of five follow");
         times.lasts(2, 3);
-        assert_eq!(times.result, None, "a follower commits what was committed already");
+        assert_eq!(times.result, None, "a follower's commit does not make it a stable leader");
         times.follows(3, (2, 3), 160, 5);
         let result = Election { won: 100, heard: Some(120), split: 1 };
         assert_eq!(times.result, Some(result));
         times.recovered(500);
-        assert_eq!(times.result, Some(result), "a later boot is none of it");
+        assert_eq!(times.result, Some(result), "a later boot is ignored");
     }
 
     #[test]
-    fn the_first_death_of_a_leader_begins_it_anew() {
+    fn first_leader_failure_restarts_measurement() {
         let mut times = elected();
         times.lasts(1, 3);
         times.dies(4, 900);
@@ -186,11 +189,11 @@ mod tests {
         times.lasts(2, 4);
         assert_eq!(times.result, Some(Election { won: 200, heard: None, split: 0 }));
         times.dies(2, 5000);
-        assert!(times.result.is_some(), "only the first counts");
+        assert!(times.result.is_some(), "only the first leader failure counts");
     }
 
     #[test]
-    fn who_is_deposed_before_a_majority_follows_has_not_won() {
+    fn leader_deposed_before_reaching_majority_does_not_count() {
         let mut times = ElectionTimes::default();
         times.recovered(0);
         times.wins(1, 2, 100);
@@ -198,7 +201,11 @@ mod tests {
         times.wins(2, 3, 200);
         times.follows(3, (3, 3), 250, 5);
         times.follows(4, (2, 2), 260, 4);
-        assert_eq!(times.result.map(|r| r.won), Some(100), "three of four, if late");
+        assert_eq!(
+            times.result.map(|r| r.won),
+            Some(100),
+            "three of four is a majority, even if late"
+        );
         let mut times = ElectionTimes::default();
         times.wins(1, 2, 100);
         times.wins(2, 3, 200);

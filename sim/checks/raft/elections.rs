@@ -1,19 +1,19 @@
-//! Measures: how often the cluster elects, and how long it goes without a leader, from the first
-//! leader on to the end of the settling.
+//! Metrics of how often the cluster holds elections, and of how long it has no leader between the
+//! first leader's election and the end of the settle phase.
 //!
-//! A term begins when the first node stands for it; asking beforehand (pre-vote) begins none. An
-//! election is needless if it begins after the first leader while no node is down or paused and no
-//! link between nodes is cut, and none was for a second: nothing had failed, the protocol only
-//! believed so. A leader that was lost to a failure excuses all elections until there is another,
-//! however long time-outs are. Slow disks, slow links and held threads excuse nothing. The election
-//! of a node to which the leader hands leadership over is asked for, and not needless.
+//! A term starts when the first node becomes a candidate in it. A pre-vote does not start one. An
+//! election after the first leader is *needless* if, for the preceding second, no node was down or
+//! paused and no link between nodes was partitioned: the protocol suspected a failure that did not
+//! happen. Losing the leader to a failure excuses all elections until there is a new leader,
+//! however long the timeouts are. Slow disks, slow links and blocked threads do not count as
+//! failures. An election caused by a leadership transfer is not needless.
 //!
-//! Time without a leader is two measures in ms: `no_leader_total`, the sum, and `no_leader_max`,
-//! the longest stretch. There is a leader while some live node that is not paused leads and has a
-//! majority: it reaches, and is reached by, enough such nodes that know of no later term to be one of
-//! the voters, in a joint configuration of both halves. So a candidate that is cut off hides no leader
-//! with its own term, and one that others hear ends a leader's time with the vote that it gets. With
-//! several groups all of them need one.
+//! `no_leader_total` is the total time without a leader and `no_leader_max` the longest period,
+//! both in ms. A leader counts while it is running, is not paused, and has a quorum of voters (of
+//! both halves in a joint configuration). A voter counts if it is running, is not paused, is
+//! connected to the leader in both directions and has not seen a later term. A partitioned
+//! candidate therefore does not end a leader's time by starting a term, but one that gets votes
+//! can. With several groups, each needs a leader.
 
 use std::collections::BTreeMap;
 
@@ -28,51 +28,51 @@ use crate::common::word::{measured, plain};
 use crate::raft::configs::Configs;
 
 pub const WORD: CheckWord = measured(
-    "measures elections: elections, terms that began; reelections, those that began after the \
-     first leader; needless_elections, those of them while no node was down or paused and no link \
-     cut, nor had been for a second; leader_changes; no_leader_total and no_leader_max, all the \
-     time and the longest time without a leader, from the first leader to the end of the settling",
+    "measures elections: elections (terms started), reelections (those after the first leader), \
+     needless_elections (reelections with no node down or paused and no link partitioned for the \
+     preceding second), leader_changes, no_leader_total and no_leader_max (total and longest \
+     time without a leader, from the first leader to the end of the settle phase)",
     plain::<Elections>,
 );
 
-/// What a node was last known to be in a group.
+/// A node's last reported role and term in a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     /// `leader`, `candidate` or `follower`.
     pub(crate) role: &'static str,
-    /// Its term; 0 if nobody said.
+    /// The node's term, or 0 if none was reported.
     pub(crate) term: u64,
 }
 
-/// One group's terms.
+/// The terms and roles of one group.
 #[derive(Default)]
 pub(crate) struct Group {
-    /// The highest term that has begun.
+    /// The highest term that has started.
     highest: u64,
-    /// What each node is; dead ones are absent.
+    /// The state of each running node.
     pub(crate) states: BTreeMap<usize, State>,
     last_leader: Option<usize>,
-    /// Who votes.
+    /// The group's membership.
     configs: Configs,
-    /// The node to which leadership is handed over, and the term it is to win.
+    /// The target of a leadership transfer, and the term that it should win.
     handed: Option<(usize, u64)>,
 }
 
-/// What a fact did to a group.
+/// The effect of one event on a group's leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Turn {
-    /// A term began.
+    /// Whether a new term started.
     term_began: bool,
-    /// The group has had a leader before.
+    /// Whether the group has had a leader before.
     had_leader: bool,
-    /// The leader handed over to the node that begins the term.
+    /// Whether the term was started by the target of a leadership transfer.
     asked_for: bool,
-    /// Somebody leads who is not the leader before.
+    /// Whether a node other than the previous leader became leader.
     leader_changed: bool,
 }
 
 impl Turn {
-    /// Whether a term began after the first leader, and no leader asked for it.
+    /// Whether a term started after the first leader, other than by a leadership transfer.
     pub(crate) fn begins_without_need(&self) -> bool {
         self.term_began && self.had_leader && !self.asked_for
     }
@@ -95,8 +95,9 @@ impl Group {
         turn
     }
 
-    /// Whether some node leads that has a majority, where `hears` says whether two of so many nodes run
-    /// and hear each other. Who knows of a later term follows nobody else any more.
+    /// Whether some leader has a quorum among the `nodes` nodes. `connected` returns whether two
+    /// nodes are running and can reach each other. A node that has seen a later term does not count
+    /// towards the quorum.
     pub(crate) fn is_led(&self, nodes: usize, hears: impl Fn(usize, usize) -> bool) -> bool {
         let leads = |(host, state): (&usize, &State)| {
             let later = |h: usize| self.states.get(&h).is_some_and(|s| s.term > state.term);
@@ -112,14 +113,14 @@ impl Group {
     }
 }
 
-/// Terms and roles of all groups, as the nodes state them.
+/// The terms and roles of all groups, as the nodes report them.
 #[derive(Default)]
 pub(crate) struct Leadership {
     pub(crate) groups: BTreeMap<u32, Group>,
 }
 
 impl Leadership {
-    /// Takes notice of a fact. `None` if it cannot matter to who leads.
+    /// Processes an event. Returns `None` if the event cannot affect leadership.
     pub(crate) fn note(&mut self, fact: &Fact<'_>) -> Option<Turn> {
         let host = fact.host;
         if let Some(event) = fact.get::<KernelEvent>() {
@@ -153,7 +154,7 @@ impl Leadership {
         Some(group.becomes(host, role, term))
     }
 
-    /// Whether no group is without a leader; those that never had one are left out.
+    /// Whether every group that ever had a leader has one now.
     fn keeps_leaders(&self, view: &View<'_>) -> bool {
         let mut groups = self.groups.values().filter(|g| g.last_leader.is_some());
         groups.all(|g| g.is_led(view.nodes(), |a, b| hears(view, a, b)))
@@ -166,7 +167,7 @@ impl Leadership {
     }
 }
 
-/// Whether both hosts run, and hear each other.
+/// Whether both hosts are running and can reach each other.
 fn hears(view: &View<'_>, a: usize, b: usize) -> bool {
     let runs = |h: usize| view.live(h) && !view.paused(h);
     let talk = a == b || (view.reaches(a, b) && view.reaches(b, a));
@@ -177,7 +178,7 @@ fn has_majority(nodes: usize, counts: impl Fn(usize) -> bool) -> bool {
     (0..nodes).filter(|h| counts(*h)).count() > nodes / 2
 }
 
-/// Times without something.
+/// Accumulates the periods in which something, such as a leader or a lease, is absent.
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
     since: Option<Time>,
@@ -186,7 +187,7 @@ pub(crate) struct Gaps {
 }
 
 impl Gaps {
-    /// From `at` on it is there, or not.
+    /// Records whether the tracked thing is present from time `at` on.
     pub(crate) fn now(&mut self, at: Time, there: bool) {
         match (there, self.since) {
             (false, None) => self.since = Some(at),
@@ -198,48 +199,49 @@ impl Gaps {
         }
     }
 
-    /// Whether it is absent.
+    /// Whether a gap is in progress.
     pub(crate) fn is_open(&self) -> bool {
         self.since.is_some()
     }
 
-    /// Sum and longest up to a moment, the open one included.
+    /// Returns the total and the longest gap up to time `at`, including one in progress.
     pub(crate) fn until(&self, at: Time) -> (Time, Time) {
         let open = self.since.map_or(0, |since| at - since);
         (self.total + open, self.longest.max(open))
     }
 }
 
-/// How long a disturbance excuses the elections that come after it.
+/// The grace period after a disturbance, during which elections are not needless.
 pub(crate) struct Excuse {
     lasts: Time,
-    /// The last moment at which something was disturbed; the run begins with booting.
+    /// The time of the last disturbance. It starts at 0, because booting is one.
     since: Time,
 }
 
 impl Excuse {
-    /// Where nothing else is said: 1 s, a few election timeouts.
+    /// The default duration: 1 s, which is a few election timeouts.
     pub(crate) const USUAL: Time = 1_000_000_000;
 
     pub(crate) fn new(lasts: Time) -> Excuse {
         Excuse { lasts, since: 0 }
     }
 
-    /// Takes notice of what elections may follow from: failures, their ends, and handing over.
+    /// Restarts the grace period if the event can cause an election.
     pub(crate) fn note(&mut self, fact: &Fact<'_>) {
         if disturbs(fact) {
             self.since = fact.at;
         }
     }
 
-    /// How long all has been quiet, if that is long enough.
+    /// Returns the time since the last disturbance, or `None` during the grace period.
     pub(crate) fn is_over(&self, now: Time) -> Option<Time> {
         let quiet = now - self.since;
         (quiet > self.lasts).then_some(quiet)
     }
 }
 
-/// Whether the fact is one that elections may follow from: failures, their ends, and handing over.
+/// Whether the event can cause an election: a failure, the end of a failure, or a leadership
+/// transfer.
 fn disturbs(fact: &Fact<'_>) -> bool {
     let by_kernel = matches!(
         fact.get(),
@@ -270,7 +272,7 @@ struct Elections {
     changes: u64,
     gaps: Gaps,
     excuse: Excuse,
-    /// There is no leader, and there was a failure when it went.
+    /// Whether there is no leader and the last one was lost during a failure.
     bereft: bool,
 }
 
@@ -290,7 +292,8 @@ impl Default for Elections {
 }
 
 impl Elections {
-    /// From `at` on there is a leader, or not; `disturbed` says whether something has failed.
+    /// Records whether there is a leader from time `at` on. `disturbed` is whether a failure is
+    /// active or recent.
     fn follow(&mut self, at: Time, led: bool, disturbed: bool) {
         let goes = !led && !self.gaps.is_open();
         self.gaps.now(at, led);
@@ -337,43 +340,46 @@ mod tests {
     use super::*;
     use crate::raft::configs::Config;
 
-    /// Whether three nodes have a leader if those hear nobody.
+    /// Whether a group of three nodes has a leader while the `isolated` nodes are partitioned off.
     fn led(group: &Group, deaf: &[usize]) -> bool {
         group.is_led(3, |a, b| a == b || !deaf.contains(&a) && !deaf.contains(&b))
     }
 
     #[test]
-    fn a_majority_that_knows_of_no_later_term_has_its_leader() {
+    fn leader_needs_majority_without_later_term() {
         let mut group = Group::default();
         group.becomes(0, "leader", 1);
         group.becomes(1, "candidate", 2);
-        assert!(led(&group, &[]), "nobody has heard of the new term");
-        assert!(led(&group, &[1]), "and cut off it is nobody's");
+        assert!(led(&group, &[]), "no other node has seen the new term");
+        assert!(led(&group, &[1]), "a partitioned candidate does not affect the leader");
         assert!(!led(&group, &[2]));
         group.becomes(2, "follower", 2);
-        assert!(!led(&group, &[]), "its vote is a majority's");
+        assert!(!led(&group, &[]), "a majority has seen the later term");
         group.states.remove(&1);
-        assert!(led(&group, &[]), "a node that has just booted knows of no term");
+        assert!(led(&group, &[]), "a node that has just booted has no term");
     }
 
     #[test]
-    fn a_leader_needs_the_voters_of_both_halves_and_no_others() {
+    fn leader_needs_quorum_of_both_halves_and_no_learners() {
         let mut group = Group::default();
         group.becomes(0, "leader", 3);
         let config = |index, voters, outgoing| Config { index, voters, outgoing, learners: 0b100 };
         group.configs.note(0, config(1, 0b011, 0));
-        assert!(led(&group, &[2]), "a learner is not asked");
-        assert!(!led(&group, &[1]), "nor does it count");
+        assert!(led(&group, &[2]), "a learner is not needed");
+        assert!(!led(&group, &[1]), "a learner does not count");
         group.becomes(2, "candidate", 9);
-        assert!(led(&group, &[]), "a term that only a learner knows hides nobody");
+        assert!(led(&group, &[]), "a learner's later term does not affect the leader");
         group.configs.note(0, config(2, 0b110, 0b011));
-        assert!(!led(&group, &[]), "one of the new half has gone on");
+        assert!(!led(&group, &[]), "a voter of the new half has a later term");
         group.becomes(2, "follower", 3);
-        assert!(led(&group, &[]), "and it leads until it has left, though the new half has it not");
+        assert!(
+            led(&group, &[]),
+            "the leader counts until it leaves, although it is not in the new half"
+        );
     }
 
     #[test]
-    fn what_follows_a_failure_is_excused_for_a_while() {
+    fn grace_period_follows_a_failure() {
         let mut excuse = Excuse::new(1_000);
         let crashed = KernelEvent::Crashed { tasks: 1 };
         excuse.note(&Fact { at: 5_000, host: 0, boot: 1, event: &crashed });
@@ -382,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_begins_once_and_a_leader_changes_when_another_node_leads() {
+    fn term_starts_once_and_only_another_node_is_a_leader_change() {
         let mut group = Group::default();
         assert!(group.becomes(0, "candidate", 1).term_began);
         assert!(!group.becomes(1, "candidate", 1).term_began);
@@ -394,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_leader_with_a_majority_leads() {
+    fn leader_without_majority_does_not_count() {
         let mut group = Group::default();
         assert!(!led(&group, &[]));
         group.becomes(0, "leader", 1);
@@ -402,12 +408,12 @@ mod tests {
         assert!(!led(&group, &[0]));
         group.becomes(1, "leader", 2);
         group.becomes(2, "follower", 2);
-        assert!(led(&group, &[0]), "an old leader does not know yet");
+        assert!(led(&group, &[0]), "the old leader has not noticed yet");
         assert!(!led(&group, &[1]));
     }
 
     #[test]
-    fn the_dead_lead_no_more() {
+    fn terminated_node_is_not_leader() {
         for event in [KernelEvent::Crashed { tasks: 3 }, KernelEvent::OutOfMemory { held: 9 }] {
             let mut leadership = Leadership::default();
             leadership.groups.entry(1).or_default().becomes(4, "leader", 2);
@@ -417,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_is_needless_only_after_a_leader_and_without_a_fault() {
+    fn election_is_needless_only_after_first_leader_and_without_fault() {
         let mut check = Elections::default();
         let first = Turn { term_began: true, ..Turn::default() };
         let later = Turn { had_leader: true, ..first };
@@ -430,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_that_the_leader_asked_for_is_not_needless() {
+    fn election_by_leadership_transfer_is_not_needless() {
         let hands = RaftEvent::TransferStarted { group: 1, term: 3, to: 2 };
         let stands = |term| RaftEvent::Candidate { group: 1, term };
         let needless = |host: usize, term| {
@@ -442,12 +448,12 @@ mod tests {
             turn.expect("a term begins").begins_without_need()
         };
         assert!(!needless(1, 4));
-        assert!(needless(2, 4), "another node was not asked");
-        assert!(needless(1, 5), "the hand-over is long past");
+        assert!(needless(2, 4), "this node is not the transfer's target");
+        assert!(needless(1, 5), "the transfer was for an earlier term");
     }
 
     #[test]
-    fn a_leader_lost_to_a_failure_excuses_elections_until_there_is_another() {
+    fn leader_lost_to_failure_excuses_elections_until_next_leader() {
         let mut check = Elections::default();
         check.follow(5, false, true);
         check.follow(6, false, false);
@@ -455,11 +461,11 @@ mod tests {
         check.follow(7, true, false);
         check.follow(8, false, false);
         check.follow(9, false, true);
-        assert!(!check.bereft, "nothing had failed when it went");
+        assert!(!check.bereft, "nothing had failed when the leader was lost");
     }
 
     #[test]
-    fn gaps_add_up_and_an_open_one_counts() {
+    fn gaps_include_the_one_in_progress() {
         let mut gaps = Gaps::default();
         for (at, there) in [(5, true), (10, false), (12, false), (17, true), (30, false)] {
             gaps.now(at, there);

@@ -1,13 +1,17 @@
-//! A node promises only what its disk holds: when the acknowledgement of a log entry leaves, the
-//! bytes of that entry are durable. What is durable is the kernel's word, the length of the log
-//! file that a power loss at this moment would leave, and not the node's.
+//! Checks that a log entry is durable when the node sends its acknowledgement. Durability comes
+//! from the simulator, not from the node: it is the length of the log file that would survive a
+//! power loss at that moment.
 //!
-//! The guilty node is named at once, without waiting for the power loss that would expose it.
-//! What it does not see: votes and terms (a vote that was forgotten, `one_vote_per_term` finds);
-//! acknowledgements at or below a snapshot, for which a node states no place in its log, or in
-//! segments that a snapshot has replaced; the leader's own log, which it counts without sending a
-//! message. Source: Raft, section 5.3 and figure 2 ("updated on stable storage before
-//! responding"); hashicorp/raft #661 and the plant `ack_before_fsync` break it.
+//! The check names the faulty node immediately, without waiting for a power loss to expose the bug.
+//!
+//! Not checked:
+//! - votes and terms (`one_vote_per_term` detects a forgotten vote)
+//! - acknowledgements at or below a snapshot, for which a node reports no log position, or in
+//!   segments that a snapshot has replaced
+//! - the leader's own log, which it counts without sending a message
+//!
+//! Source: Raft, section 5.3 and figure 2 ("updated on stable storage before responding").
+//! hashicorp/raft #661 and the injected bug `ack_before_fsync` violate this invariant.
 
 use std::collections::BTreeMap;
 
@@ -28,12 +32,12 @@ pub const WORD: CheckWord = always(
 struct FsyncBeforeAck {
     /// The oldest segment of each node that no snapshot has replaced.
     oldest: BTreeMap<usize, u64>,
-    /// The segment that was named last, and its file: acknowledgements come in thousands, segments
-    /// in tens.
+    /// The most recent segment and its file name, cached because there are thousands of
+    /// acknowledgements but only tens of segments.
     named: Option<(u64, String)>,
 }
 
-/// An acknowledgement.
+/// An acknowledgement of a log entry, with the entry's end offset in its WAL segment.
 struct Ack {
     group: u32,
     index: u64,
@@ -104,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_is_not_durable_is_found() {
+    fn acknowledging_entry_that_is_not_durable_fails() {
         let finding = FsyncBeforeAck::default().acks(1, &ACK, |_| 304).unwrap_err();
         assert_eq!(
             finding.text,
@@ -114,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_that_a_snapshot_replaced_needs_no_bytes() {
+    fn segment_replaced_by_snapshot_is_not_checked() {
         let mut check = FsyncBeforeAck::default();
         check.oldest.insert(1, 3);
         check.acks(1, &ACK, |_| 0).unwrap();

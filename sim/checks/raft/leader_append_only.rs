@@ -1,11 +1,11 @@
-//! A leader only appends to its own log: while it leads it neither overwrites an entry nor deletes one. What
-//! a leader writes must begin right behind the last entry it had, and no snapshot may replace its log. It is
-//! the state machine that says when a snapshot is installed, and that may lag: one that the log had taken in
-//! before the election replaces nothing.
+//! Checks that a leader never overwrites or deletes entries of its own log. Each append must start
+//! directly after the previous last entry, and no snapshot may replace the log. The state machine
+//! reports the installation of a snapshot and may lag, so a snapshot that the log already covered
+//! before the election is allowed.
 //!
-//! A reign is what lies between "leader" and the next word on being something else, or the process's
-//! death. Compaction is no deletion: it removes what a snapshot holds. Source: Raft, section 5.3,
-//! "Leader Append-Only".
+//! A node is leader from its `Leader` event until it reports another role or its process ends.
+//! Compaction is not deletion, because it only removes entries that a snapshot covers. Source:
+//! Raft, section 5.3, "Leader Append-Only".
 
 use std::collections::BTreeMap;
 
@@ -19,11 +19,11 @@ use crate::common::word::{always, plain};
 use crate::raft::group::of_group;
 
 pub const WORD: CheckWord = always(
-    "a leader never overwrites or deletes entries of its own log while it leads",
+    "a leader never overwrites or deletes entries of its own log",
     plain::<LeaderAppendOnly>,
 );
 
-/// A leader: its term, and the last index of its log.
+/// A current leader's term and last log index.
 struct Reign {
     term: u64,
     last: u64,
@@ -53,7 +53,8 @@ impl LeaderAppendOnly {
                     let n = node(host);
                     let group = of_group(group);
                     let text = format!(
-                        "{n} leads term {term}{group} with a log to {had} and writes {first} to {last}"
+                        "{n}, leader of term {term}{group} with last index {had}, wrote entries \
+                         {first} to {last}"
                     );
                     return Err(Finding::at(host, text));
                 }
@@ -64,7 +65,9 @@ impl LeaderAppendOnly {
                 let Some(Reign { term, .. }) = beyond else { return Ok(()) };
                 let n = node(host);
                 let group = of_group(group);
-                let text = format!("{n} leads term {term}{group} and installs snapshot {index}");
+                let text = format!(
+                    "{n}, leader of term {term}{group}, installed a snapshot at index {index}"
+                );
                 return Err(Finding::at(host, text));
             }
             _ => {}
@@ -100,25 +103,25 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_goes_on_where_its_log_ends() {
+    fn leader_must_append_at_end_of_log() {
         let mut check = LeaderAppendOnly::default();
         check.note(0, &leads(7)).unwrap();
         check.note(0, &appends(8, 9)).unwrap();
         check.note(0, &appends(10, 10)).unwrap();
         check.note(1, &appends(3, 4)).unwrap();
         let finding = check.note(0, &appends(10, 11)).unwrap_err();
-        assert_eq!(finding.text, "n1 leads term 3 with a log to 10 and writes 10 to 11");
+        assert_eq!(finding.text, "n1, leader of term 3 with last index 10, wrote entries 10 to 11");
     }
 
     #[test]
-    fn a_gap_is_no_append_either() {
+    fn append_with_gap_fails() {
         let mut check = LeaderAppendOnly::default();
         check.note(0, &leads(7)).unwrap();
         assert!(check.note(0, &appends(9, 9)).is_err());
     }
 
     #[test]
-    fn followers_may_be_corrected() {
+    fn only_followers_may_replace_entries() {
         let mut check = LeaderAppendOnly::default();
         check.note(0, &leads(7)).unwrap();
         check.note(0, &RaftEvent::Follower { group: 1, term: 4, leader: 2 }).unwrap();
@@ -127,8 +130,10 @@ mod tests {
             RaftEvent::SnapshotInstalled { group: 1, index: 9, term: 4, chain: 0, state_hash: 0 };
         check.note(0, &snapshot).unwrap();
         check.note(0, &leads(9)).unwrap();
-        check.note(0, &snapshot).expect("a state machine that lags comes to it now");
+        check.note(0, &snapshot).expect("a lagging state machine may install the snapshot now");
         check.note(0, &leads(8)).unwrap();
-        assert!(check.note(0, &snapshot).unwrap_err().text.contains("installs snapshot 9"));
+        assert!(
+            check.note(0, &snapshot).unwrap_err().text.contains("installed a snapshot at index 9")
+        );
     }
 }

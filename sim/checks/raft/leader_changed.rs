@@ -1,8 +1,8 @@
-//! Should be seen now and then: the leader is another node than the leader before. A sweep in which
-//! the leader never changes has tested no election after the first.
+//! Coverage check: a node other than the previous leader became leader. A sweep in which the leader
+//! never changes has tested no election after the first.
 //!
-//! The first leader is no change, nor is the same node in a new term; what follows the blackout
-//! does not count. The number per run is the measure `leader_changes`.
+//! The first leader does not count, nor does the same node in a new term, nor any change after the
+//! final fault. The metric `leader_changes` gives the number per run.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn only_another_node_is_a_change() {
+    fn only_a_different_node_counts_as_change() {
         let leads =
             |group| RaftEvent::Leader { group, term: 1, last_index: 0, last_term: 0, chain: 0 };
         let one = leads(0);

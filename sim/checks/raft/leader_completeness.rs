@@ -1,11 +1,11 @@
-//! The log of every new leader holds all that was committed in earlier terms. A vote that ignores
-//! how up-to-date the candidate is, or an acknowledgement that was not durable, breaks exactly
-//! this.
+//! Checks that a new leader's log contains every entry committed in earlier terms. This is violated
+//! by a vote that ignores how up-to-date the candidate is, or by an acknowledgement of an entry
+//! that was not durable.
 //!
-//! A commit is dated by the term of the node that learned of it, which is never below the term in
-//! which it came about; so a late winner of a term that is already over is not blamed for what
-//! happened after it. Compared are the index, the term of the leader's last entry and, where both
-//! are known, the chain hash. Source: Raft, section 5.4.
+//! A commit is dated by the term of the node that learned of it, which is never lower than the term
+//! in which it happened. The late winner of an old term is therefore not blamed for later commits.
+//! The check compares the index and term of the leader's last entry and, if both are known, the
+//! chain hashes. Source: Raft, section 5.4.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +19,11 @@ use crate::raft::group::of_group;
 use crate::raft::log_matching::Window;
 
 pub const WORD: CheckWord = always(
-    "the log of a new leader holds everything that was committed in earlier terms",
+    "a new leader's log contains every entry that was committed in earlier terms",
     plain::<LeaderCompleteness>,
 );
 
-/// A position in a log.
+/// A log entry's index, term and chain hash.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
     index: u64,
@@ -37,9 +37,10 @@ struct Group {
     terms: BTreeMap<usize, u64>,
     /// The highest commit that was learned in each term.
     commits: BTreeMap<u64, Mark>,
-    /// The term in which a position was first known to be committed, and its chain hash.
+    /// For each committed index, the earliest term in which it was known to be committed, and its
+    /// chain hash.
     chains: Window<(u64, u64)>,
-    /// The end of each leader's log at its election.
+    /// For each term, its leader and the end of the leader's log when it was elected.
     leaders: BTreeMap<u64, (usize, Mark)>,
 }
 
@@ -57,14 +58,15 @@ fn lacks(group: u32, (host, term): (usize, u64), what: &str, index: u64) -> Find
     Finding::at(host, text)
 }
 
-/// Whether the log of a leader can hold a commit of an earlier term.
+/// Checks that a leader whose log ends at `log` can contain `commit`, an entry committed in an
+/// earlier term.
 fn judge(group: u32, leader: (usize, u64), log: Mark, commit: Mark) -> Result<(), Finding> {
     if log.index < commit.index {
-        let what = format!("has a log to {} and lacks", log.index);
+        let what = format!("has last index {} and lacks", log.index);
         return Err(lacks(group, leader, &what, commit.index));
     }
     if log.term < commit.term || (log.index == commit.index && log.chain != commit.chain) {
-        return Err(lacks(group, leader, "holds another entry than", commit.index));
+        return Err(lacks(group, leader, "has an entry that differs from", commit.index));
     }
     Ok(())
 }
@@ -101,7 +103,7 @@ impl LeaderCompleteness {
             && *learned < term
             && *chain != log.chain
         {
-            return Err(lacks(group, leader, "holds another entry than", log.index));
+            return Err(lacks(group, leader, "has an entry that differs from", log.index));
         }
         let commits = state.commits.range(..term).map(|(_, mark)| *mark);
         match commits.max_by_key(|mark| mark.index) {
@@ -143,7 +145,7 @@ mod tests {
         Mark { index, term, chain }
     }
 
-    /// n1 led term 2 and knows 10 to be committed.
+    /// Returns a check in which n1 was leader of term 2 and committed index 10.
     fn after_term_two() -> LeaderCompleteness {
         let mut check = LeaderCompleteness::default();
         check.elected(0, (0, 2), mark(4, 1, 40)).unwrap();
@@ -152,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_with_all_commits_is_fine() {
+    fn leader_with_all_commits_passes() {
         let mut check = after_term_two();
         check.elected(0, (1, 3), mark(10, 2, 100)).unwrap();
         check.elected(0, (2, 4), mark(12, 3, 120)).unwrap();
@@ -160,16 +162,16 @@ mod tests {
     }
 
     #[test]
-    fn a_shorter_an_older_and_another_log_are_found() {
+    fn shorter_older_or_different_log_fails() {
         let finding = after_term_two().elected(0, (1, 3), mark(9, 2, 90)).unwrap_err();
-        let text = "n2, the leader of term 3, has a log to 9 and lacks the committed entry 10";
+        let text = "n2, the leader of term 3, has last index 9 and lacks the committed entry 10";
         assert_eq!(finding.text, text);
         assert!(after_term_two().elected(0, (1, 3), mark(15, 1, 150)).is_err());
         assert!(after_term_two().elected(0, (1, 3), mark(10, 2, 101)).is_err());
     }
 
     #[test]
-    fn the_winner_of_a_past_term_is_not_blamed_for_what_came_after() {
+    fn winner_of_old_term_is_not_blamed_for_later_commits() {
         let mut check = LeaderCompleteness::default();
         check.elected(0, (0, 5), mark(4, 1, 40)).unwrap();
         check.committed(0, 0, mark(10, 5, 100)).unwrap();
@@ -177,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_that_is_learned_late_is_held_against_the_leader() {
+    fn commit_learned_late_is_checked_against_later_leaders() {
         let mut check = LeaderCompleteness::default();
         check.elected(0, (0, 2), mark(4, 1, 40)).unwrap();
         check.elected(0, (1, 3), mark(4, 1, 40)).unwrap();

@@ -1,9 +1,10 @@
-//! After everything is healed some node leads, within the time in parentheses. A leader here is one
-//! that can do its work: alive, not paused, in the highest term, with a majority in reach.
+//! Checks that a leader is elected within the time in parentheses after all faults are healed. A
+//! leader counts only if it can make progress: it is running, is not paused, is in the highest term
+//! and can reach a majority.
 //!
-//! While there is none the text says what each node believes to be. A leader that came too late is
-//! reported as awaited still, so that the verdict is one of liveness; it never becomes early
-//! enough. Source: the healed phase of TigerBeetle's VOPR; FoundationDB's quiescence.
+//! If there is no leader, the violation gives each node's state. A leader that was elected too late
+//! leaves the property unmet for the rest of the run, so that the verdict is a liveness failure.
+//! Source: the healed phase of TigerBeetle's VOPR; FoundationDB's quiescence.
 
 use std::time::Duration;
 
@@ -18,19 +19,21 @@ use crate::common::phase::enters;
 use crate::common::word::eventually;
 use crate::raft::elections::{Group, Leadership};
 
-pub const WORD: CheckWord =
-    eventually("once everything is healed, a node leads within the time in parentheses", make);
+pub const WORD: CheckWord = eventually(
+    "after all faults are healed, there is a leader within the time in parentheses",
+    make,
+);
 
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let text = argument.ok_or("how soon? write for example `leader_within(5s)`")?;
+    let text = argument.ok_or("a duration is required, for example `leader_within(5s)`")?;
     let within = parse_duration(text)?;
     if within.is_zero() {
-        return Err("nobody can lead within no time; write for example `leader_within(5s)`".into());
+        return Err("the duration must be greater than 0, for example `leader_within(5s)`".into());
     }
     Ok(Box::new(LeaderWithin { leadership: Leadership::default(), wait: Wait::new(within) }))
 }
 
-/// How long the leader took.
+/// Tracks the time from the heal until there is a leader.
 struct Wait {
     within: Time,
     healed: Option<Time>,
@@ -48,7 +51,8 @@ impl Wait {
         }
     }
 
-    /// A note for a wait that ends at `now`, if that is before the deadline; otherwise empty.
+    /// Returns a hint to raise `settle` if the wait ends at `now`, before the deadline. Otherwise
+    /// returns an empty string.
     fn cut_short(&self, now: Time) -> String {
         if self.healed.is_none_or(|healed| now - healed >= self.within) {
             return String::new();
@@ -57,12 +61,12 @@ impl Wait {
         format!("; `settle` ended the wait before {within} had passed, so raise it")
     }
 
-    /// How late a leader that came too late was.
+    /// Returns the violation text if a leader was elected after the deadline.
     fn late(&self) -> Option<String> {
         let took = self.came?.saturating_sub(self.healed?);
         let within = show(Duration::from_nanos(self.within));
         (took > self.within)
-            .then(|| format!("a leader within {within}; it took {} ms", millis(took)))
+            .then(|| format!("no leader within {within}; the election took {} ms", millis(took)))
     }
 }
 
@@ -71,11 +75,11 @@ struct LeaderWithin {
     wait: Wait,
 }
 
-/// What a node is, for people.
+/// Describes a node's role and term.
 fn describe(group: Option<&Group>, host: usize) -> String {
     match group.and_then(|g| g.states.get(&host)) {
         Some(state) => format!("{} term {}", state.role, state.term),
-        None => "silent".into(),
+        None => "has not reported a role".into(),
     }
 }
 
@@ -93,7 +97,7 @@ impl LeaderWithin {
             format!("{} {what}", view.name(host))
         };
         let nodes: Vec<String> = (0..view.nodes()).map(one).collect();
-        format!("a leader; {}{}", nodes.join(", "), self.wait.cut_short(view.now()))
+        format!("no leader; {}{}", nodes.join(", "), self.wait.cut_short(view.now()))
     }
 }
 
@@ -119,7 +123,7 @@ impl Check for LeaderWithin {
         }
     }
 
-    /// A leader that came too late leads all the same.
+    /// The cluster has recovered even if its leader was elected too late.
     fn is_back(&self, view: &View<'_>) -> Option<bool> {
         Some(self.leadership.is_led(view))
     }
@@ -130,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_is_given_with_its_unit() {
+    fn argument_must_be_a_positive_duration_with_unit() {
         assert!(make(Some("5s")).is_ok());
         assert!(make(None).err().expect("refused").contains("leader_within(5s)"));
         assert!(make(Some("5")).err().expect("refused").contains("no unit"));
@@ -138,10 +142,10 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_in_time_is_not_late() {
+    fn leader_elected_in_time_passes() {
         let mut wait = Wait::new(Duration::from_nanos(100));
         wait.now(5, true);
-        assert_eq!(wait.came, None, "before the heal nobody waits");
+        assert_eq!(wait.came, None, "a leader before the heal is ignored");
         wait.healed = Some(1000);
         wait.now(1050, false);
         wait.now(1100, true);
@@ -150,20 +154,20 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_too_late_stays_late() {
+    fn leader_elected_too_late_fails() {
         let mut wait = Wait::new(Duration::from_millis(1));
         wait.healed = Some(0);
         wait.now(7_200_000, true);
-        assert_eq!(wait.late().expect("late"), "a leader within 1ms; it took 7.200 ms");
+        assert_eq!(wait.late().expect("late"), "no leader within 1ms; the election took 7.200 ms");
     }
 
     #[test]
-    fn a_node_that_never_spoke_is_silent() {
-        assert_eq!(describe(None, 0), "silent");
+    fn node_without_events_has_no_role() {
+        assert_eq!(describe(None, 0), "has not reported a role");
     }
 
     #[test]
-    fn a_wait_that_ends_before_the_deadline_names_settle() {
+    fn wait_that_ends_before_deadline_suggests_raising_settle() {
         let wait = Wait { healed: Some(1000), ..Wait::new(Duration::from_nanos(100)) };
         assert!(wait.cut_short(1099).contains("`settle`"));
         assert_eq!(wait.cut_short(1100), "");

@@ -1,8 +1,8 @@
-//! Should be seen now and then: a leader handed leadership over, and the node that it named won the
-//! next term. Without that, a sweep has not tested handing over.
+//! Coverage check: a leader started a leadership transfer, and the target won the next term. A
+//! sweep without this has not tested leadership transfer.
 //!
-//! A hand-over is forgotten when anybody else leads first, or when a later one begins. What follows
-//! the blackout does not count. Source: Ongaro's thesis, section 3.10.
+//! A transfer is forgotten if another node becomes leader first, or if a later transfer starts.
+//! Events after the final fault do not count. Source: Ongaro's thesis, section 3.10.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use crate::common::word::sometimes;
 use crate::raft::counter::seen;
 
 pub const WORD: CheckWord =
-    sometimes("a leader handed leadership over, and the node that it named led next", |a| {
+    sometimes("a leader transferred leadership, and the target became the next leader", |a| {
         seen(a, sees())
     });
 
 fn sees() -> impl FnMut(&Fact<'_>) -> bool {
-    // By group: in which term leadership is handed over, and to which member.
+    // The term and target of each group's pending transfer.
     let mut handed = BTreeMap::new();
     move |fact| match fact.get() {
         Some(RaftEvent::TransferStarted { group, term, to }) => {
@@ -40,7 +40,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn the_named_node_must_lead_next() {
+    fn target_must_become_next_leader() {
         let hands = RaftEvent::TransferStarted { group: 1, term: 3, to: 2 };
         let leads =
             |term| RaftEvent::Leader { group: 1, term, last_index: 0, last_term: 0, chain: 0 };

@@ -1,14 +1,18 @@
-//! At each moment at most one node holds a lease, nobody is elected to a later term while another
-//! node's lease runs, and whoever reads under a lease holds one that runs. Moments are those of
-//! virtual time, which no host can see: when a lease ends is reckoned from the host's own clock at
-//! the moment of the question, for the clock's drift may have changed since the lease was stated.
+//! Checks that leases are exclusive. At most one node holds a lease at any time, no node wins a
+//! later term while another node's lease is valid, and lease reads happen only under a valid lease.
 //!
-//! A lease ends at its time, when the node gives it up or steps down, and with its process; a paused
-//! process still holds its lease. Groups have leases of their own, and so have the partitions of the
-//! grid, where a lease says who is primary and Raft elects whom it likes. Left out: whether what was read
-//! was fresh (`read_fresh`), and followers that answer for others' leases. If clocks drift further
-//! apart than the node's setting allows, a finding is the setting's fault. Source: Gray and
-//! Cheriton, Leases (1989); Ongaro's thesis, section 6.4.1.
+//! Times are in virtual (true) time, which no host can see. A lease's expiry is converted from the
+//! host's clock each time it is checked, because the clock's drift may have changed since the lease
+//! was reported.
+//!
+//! A lease ends when it expires, when the node releases it or steps down, or when the process ends.
+//! A paused process keeps its lease. Each group has its own leases. So does each partition of the
+//! grid, where the lease determines the primary independently of Raft's elections.
+//!
+//! Not checked: whether reads were fresh (see `read_fresh`), and followers that respond on the
+//! basis of another node's lease. If clocks drift further apart than the node's setting allows, a
+//! violation means that the setting is wrong. Source: Gray and Cheriton, Leases (1989); Ongaro's
+//! thesis, section 6.4.1.
 
 use std::collections::BTreeMap;
 
@@ -26,28 +30,29 @@ use crate::optional::partition_lease::{self, GridEvent};
 use crate::raft::group::{PARTITIONS, of_group};
 
 pub const WORD: CheckWord = always(
-    "in true time at most one node holds a lease, nobody else is elected meanwhile, and no node \
-     reads under a lease that has ended",
+    "in true time, at most one node holds a lease, no other node is elected while it is valid, \
+     and no node serves reads under an expired lease",
     plain::<LeaseExclusive>,
 );
 
-/// A lease as its holder stated it.
+/// A lease as its holder reported it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lease {
     pub(crate) term: u64,
-    /// Which boot of its host stated it.
+    /// The holder's boot number when it reported the lease.
     pub(crate) boot: u32,
-    /// Its end on the host's monotonic clock.
+    /// The expiry time on the holder's monotonic clock.
     pub(crate) until_ns: u64,
 }
 
-/// The leases of all groups, as the nodes stated them, by (group, host); some may have ended.
+/// The reported leases by (group, host). Some may have expired.
 #[derive(Default)]
 pub(crate) struct Leases {
     pub(crate) stated: BTreeMap<(u32, usize), Lease>,
 }
 
-/// The true end of the lease; that of a dead process is over now.
+/// Returns the lease's expiry in virtual time, or the current time if the holder's process has
+/// ended.
 pub(crate) fn true_end(view: &View<'_>, host: usize, lease: &Lease) -> Time {
     if view.live(host) && view.boot(host) == lease.boot {
         view.true_time(host, lease.until_ns)
@@ -57,7 +62,8 @@ pub(crate) fn true_end(view: &View<'_>, host: usize, lease: &Lease) -> Time {
 }
 
 impl Leases {
-    /// Takes notice of a fact; the group, if it is about leases.
+    /// Processes an event. Returns the group whose leases it may have changed, except when a
+    /// process ends.
     pub(crate) fn note(&mut self, fact: &Fact<'_>) -> Option<u32> {
         if death(fact).is_some() {
             self.stated.retain(|(_, host), _| *host != fact.host);
@@ -88,7 +94,7 @@ impl Leases {
         Some(event.group())
     }
 
-    /// A lease of an earlier term is over.
+    /// Removes the lease at `key` if its term is lower than `before`.
     fn end(&mut self, key: (u32, usize), before: u64) {
         if self.stated.get(&key).is_some_and(|lease| lease.term < before) {
             self.stated.remove(&key);
@@ -101,31 +107,31 @@ impl Leases {
     }
 }
 
-/// What is judged, and when.
+/// The group, host and time of the event that is being checked.
 struct Moment<F> {
     group: u32,
     host: usize,
     now: Time,
-    /// The true end of a host's lease.
+    /// Returns the expiry of a host's lease in virtual time.
     end: F,
 }
 
 impl<F: Fn(usize, &Lease) -> Time> Moment<F> {
-    /// Another node's lease that runs: holder, lease and end.
+    /// Returns another node's valid lease, if any, as (holder, lease, expiry).
     fn other<'a>(&self, leases: &'a Leases) -> Option<(usize, &'a Lease, Time)> {
         let others = leases.of(self.group).filter(|(host, _)| *host != self.host);
         let ends = others.map(|(host, lease)| (host, lease, (self.end)(host, lease)));
         ends.filter(|(.., end)| *end > self.now).max_by_key(|(.., end)| *end)
     }
 
-    /// The text of what another node's lease forbids.
+    /// Returns the violation for an `action` that conflicts with another node's lease.
     fn forbidden(
         &self,
         what: &str,
         (holder, lease, end): (usize, &Lease, Time),
     ) -> Result<(), Finding> {
         let text = format!(
-            "{} {what}{} at {} ms, but the lease of {} (term {}) runs until {} ms, {} ms longer",
+            "{} {what}{} at {} ms, but the lease of {} (term {}) is valid until {} ms, {} ms later",
             node(self.host),
             of_group(self.group),
             millis(self.now),
@@ -137,7 +143,7 @@ impl<F: Fn(usize, &Lease) -> Time> Moment<F> {
         Err(Finding { hosts: vec![self.host, holder], text })
     }
 
-    /// The node holds a lease.
+    /// Checks a lease that the node has acquired or renewed.
     fn holds(&self, leases: &Leases, own: &Lease) -> Result<(), Finding> {
         if (self.end)(self.host, own) <= self.now {
             return Ok(());
@@ -148,7 +154,7 @@ impl<F: Fn(usize, &Lease) -> Time> Moment<F> {
         }
     }
 
-    /// The node won a term.
+    /// Checks the node's election in `term`.
     fn elected(&self, leases: &Leases, term: u64) -> Result<(), Finding> {
         match self.other(leases).filter(|(_, lease, _)| lease.term < term) {
             Some(other) => self.forbidden(&format!("was elected (term {term})"), other),
@@ -156,13 +162,13 @@ impl<F: Fn(usize, &Lease) -> Time> Moment<F> {
         }
     }
 
-    /// The node admitted reads under its lease.
+    /// Checks reads that the node served under its lease.
     fn reads(&self, leases: &Leases, term: u64, reads: u64) -> Result<(), Finding> {
         let own = leases.stated.get(&(self.group, self.host)).filter(|l| l.term == term);
         let why = match own.map(|lease| (self.end)(self.host, lease)) {
             Some(end) if end > self.now => return Ok(()),
             Some(end) => format!(
-                "that had ended at {} ms, {} ms before",
+                "that had expired at {} ms, {} ms earlier",
                 millis(end),
                 millis(self.now - end)
             ),
@@ -171,7 +177,7 @@ impl<F: Fn(usize, &Lease) -> Time> Moment<F> {
         let name = node(self.host);
         let group = of_group(self.group);
         let now = millis(self.now);
-        let text = format!("{name} admitted {reads} reads{group} at {now} ms under a lease {why}");
+        let text = format!("{name} served {reads} reads{group} at {now} ms under a lease {why}");
         Err(Finding::at(self.host, text))
     }
 }
@@ -179,7 +185,7 @@ impl<F: Fn(usize, &Lease) -> Time> Moment<F> {
 #[derive(Default)]
 struct LeaseExclusive {
     leases: Leases,
-    /// Leases that were acquired or renewed.
+    /// The number of leases that were acquired or renewed.
     grants: u64,
 }
 
@@ -209,7 +215,7 @@ impl Check for LeaseExclusive {
     }
 
     fn evidence(&self, _: &View<'_>) -> Evidence {
-        // No grant is not a gap: a swarm turns leases off in some seeds.
+        // A run without grants is not vacuous, because a swarm disables leases in some seeds.
         Evidence::default().count(self.grants, "lease grants exclusive")
     }
 }
@@ -221,7 +227,7 @@ mod tests {
 
     use super::*;
 
-    /// Clocks that show virtual time.
+    /// Returns a context in which the hosts' clocks equal virtual time.
     fn at(host: usize, now_ms: u64) -> Moment<impl Fn(usize, &Lease) -> Time> {
         Moment { group: 1, host, now: now_ms * 1_000_000, end: |_, lease: &Lease| lease.until_ns }
     }
@@ -243,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn leases_may_follow_one_another() {
+    fn consecutive_leases_pass() {
         let leases = after(&[(0, &held(4, 100)), (2, &held(5, 200))]);
         at(2, 100).holds(&leases, &lease(5, 200)).unwrap();
         at(2, 100).elected(&leases, 5).unwrap();
@@ -252,36 +258,36 @@ mod tests {
     }
 
     #[test]
-    fn two_leases_at_once_are_found() {
+    fn overlapping_leases_fail() {
         let leases = after(&[(0, &held(4, 100)), (2, &held(5, 200))]);
         let finding = at(2, 99).holds(&leases, &lease(5, 200)).unwrap_err();
         assert_eq!(finding.hosts, [2, 0]);
         assert_eq!(
             finding.text,
-            "n3 holds a lease (term 5) at 99.000 ms, but the lease of n1 (term 4) runs until \
-             100.000 ms, 1.000 ms longer"
+            "n3 holds a lease (term 5) at 99.000 ms, but the lease of n1 (term 4) is valid until \
+             100.000 ms, 1.000 ms later"
         );
-        at(2, 99).holds(&leases, &lease(5, 98)).expect("a lease that has ended is none");
+        at(2, 99).holds(&leases, &lease(5, 98)).expect("an expired lease does not conflict");
     }
 
     #[test]
-    fn an_election_during_a_lease_is_found() {
+    fn election_during_lease_fails() {
         let leases = after(&[(0, &held(4, 100))]);
         let finding = at(1, 40).elected(&leases, 5).unwrap_err();
         assert!(finding.text.starts_with("n2 was elected (term 5) at 40.000 ms"), "{finding:?}");
-        at(1, 40).elected(&leases, 3).expect("an old term that is won late harms no lease");
+        at(1, 40).elected(&leases, 3).expect("a late win of an older term does not conflict");
         let other_group = Moment { group: 2, ..at(1, 40) };
         other_group.elected(&leases, 5).unwrap();
     }
 
     #[test]
-    fn reads_need_a_lease_that_runs() {
+    fn reads_need_valid_lease() {
         let leases = after(&[(0, &held(4, 100))]);
         let finding = at(0, 103).reads(&leases, 4, 7).unwrap_err();
         assert_eq!(
             finding.text,
-            "n1 admitted 7 reads at 103.000 ms under a lease that had ended at 100.000 ms, 3.000 \
-             ms before"
+            "n1 served 7 reads at 103.000 ms under a lease that had expired at 100.000 ms, 3.000 \
+             ms earlier"
         );
         let finding = at(1, 50).reads(&leases, 4, 1).unwrap_err();
         assert!(finding.text.ends_with("under a lease that it did not hold"), "{finding:?}");
@@ -289,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_runs_slow_makes_a_lease_longer() {
+    fn slow_clock_extends_lease() {
         let leases = after(&[(0, &held(4, 100))]);
         let end = |_: usize, lease: &Lease| lease.until_ns * 2;
         let slow = Moment { group: 1, host: 1, now: 150_000_000, end };
@@ -298,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_a_lease() {
+    fn lease_ends_on_role_change_release_or_exit() {
         let follows = RaftEvent::Follower { group: 1, term: 4, leader: 0 };
         let gives_up = RaftEvent::LeaseEnded { group: 1, term: 4 };
         let stands = RaftEvent::Candidate { group: 1, term: 5 };

@@ -1,10 +1,12 @@
-//! Measures: how long the cluster went without a lease, and how many reads leases served.
+//! Metrics of the time without a valid lease, and of the reads served under leases.
 //!
-//! A lease is held while some node's lease runs in true virtual time (see `lease_exclusive`, whose
-//! ledger this is). Gaps count from the first lease to the end of the load: `lease_gap_total` is
-//! their sum, `lease_gap_max` the longest, over all groups. `lease_reads` counts reads that were
-//! admitted under a lease. Without any lease there are none of these measures. Left out: a change of
-//! a clock's drift between a lease's end and the next fact of the run moves that end a little.
+//! Leases are tracked in virtual time, as in `lease_exclusive`. Gaps count from the first lease to
+//! the end of the load phase. `lease_gap_total` is their sum and `lease_gap_max` the longest, over
+//! all groups. `lease_reads` counts the reads served under a lease. A run without leases has none
+//! of these metrics.
+//!
+//! If a clock's drift changes between a lease's expiry and the next event of the run, the computed
+//! expiry is slightly off.
 
 use std::collections::BTreeMap;
 
@@ -20,29 +22,29 @@ use crate::raft::group::PARTITIONS;
 use crate::raft::lease_exclusive::{Lease, Leases, true_end};
 
 pub const WORD: CheckWord = measured(
-    "measures leases, if there are any: lease_gap_max and lease_gap_total, the longest time and \
-     all the time in which no node held an unexpired lease, from the first lease to the end of the \
-     load; lease_reads, reads that were served under a lease",
+    "measures leases, if there are any: lease_gap_max and lease_gap_total (longest and total \
+     time without a valid lease, from the first lease to the end of the load phase), lease_reads \
+     (reads served under a lease)",
     plain::<LeaseGaps>,
 );
 
-/// Gaps by group, from each group's first lease on.
+/// The gaps of each group, starting from its first lease.
 #[derive(Default)]
 struct LeaseGaps {
     leases: Leases,
     gaps: BTreeMap<u32, Gaps>,
     reads: u64,
-    /// Longest and sum at the end of the load.
+    /// The longest and total gap, fixed at the end of the load phase.
     closed: Option<(Time, Time)>,
 }
 
 impl LeaseGaps {
-    /// The moment at which the last lease of a group ends, if there is one.
+    /// Returns the latest expiry among a group's leases, if it has any.
     fn ends(leases: &Leases, group: u32, end: impl Fn(usize, &Lease) -> Time) -> Option<Time> {
         leases.of(group).map(|(host, lease)| end(host, lease)).max()
     }
 
-    /// Time has passed: leases may have run out.
+    /// Advances to `now`, and opens a gap in each group whose leases have all expired.
     fn passes(&mut self, now: Time, end: impl Fn(usize, &Lease) -> Time) {
         for (group, gaps) in self.gaps.iter_mut().filter(|(_, gaps)| !gaps.is_open()) {
             let last = Self::ends(&self.leases, *group, &end).unwrap_or(now);
@@ -52,9 +54,9 @@ impl LeaseGaps {
         }
     }
 
-    /// A fact may have made leases or ended them.
+    /// Processes an event that may grant or end a lease.
     fn changes(&mut self, now: Time, fact: &Fact<'_>, end: impl Fn(usize, &Lease) -> Time) {
-        // Who is primary for a partition of the grid is another matter (`grid_leases`).
+        // The leases of the grid's partitions are measured by `grid_leases`.
         let Some(group) = self.leases.note(fact).filter(|group| *group < PARTITIONS) else {
             return;
         };
@@ -67,7 +69,7 @@ impl LeaseGaps {
         }
     }
 
-    /// Longest and sum up to a moment.
+    /// Returns the longest and total gap up to `now`.
     fn until(&self, now: Time) -> (Time, Time) {
         let of_groups = self.gaps.values().map(|gaps| gaps.until(now));
         of_groups.fold((0, 0), |(max, sum), (total, longest)| (max.max(longest), sum + total))
@@ -115,7 +117,7 @@ mod tests {
 
     use super::*;
 
-    /// Feeds facts under clocks that show virtual time.
+    /// Runs the check on events, with host clocks that equal virtual time.
     fn run(facts: &[(Time, usize, RaftEvent)]) -> LeaseGaps {
         let mut check = LeaseGaps::default();
         for (at, host, event) in facts {
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_begin_where_leases_end_in_true_time() {
+    fn gaps_start_at_lease_expiry_in_true_time() {
         let check = run(&[
             (10, 0, held(1, 50)),
             (40, 0, held(1, 90)),
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_process_takes_its_lease_along() {
+    fn lease_ends_with_its_process() {
         let mut check = run(&[(10, 0, held(1, 500))]);
         let event = KernelEvent::Crashed { tasks: 1 };
         check.leases.note(&Fact { at: 60, host: 0, boot: 1, event: &event });
@@ -154,14 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn before_the_first_lease_there_is_no_gap_and_no_measure() {
+    fn no_gap_or_metric_before_first_lease() {
         let check = run(&[(10, 0, RaftEvent::Candidate { group: 1, term: 1 })]);
         assert!(check.all(99).is_empty());
         assert_eq!(run(&[(50, 0, held(1, 90))]).until(80), (0, 0));
     }
 
     #[test]
-    fn every_measure_is_explained() {
+    fn description_lists_every_metric() {
         let check = run(&[(50, 0, held(1, 90))]);
         assert!(check.all(60).iter().all(|m| WORD.about.contains(m.name)));
     }

@@ -1,10 +1,10 @@
-//! Two entries with the same index and term are the same, and so is everything before them. Each
-//! log position carries a chain hash over all entries up to it, so the claim is one comparison per
-//! fact.
+//! Checks that two entries with the same index and term are identical, as are all entries before
+//! them. Each log position carries a chain hash of all entries up to it, so this takes one
+//! comparison per event.
 //!
-//! It compares where logs are stated: at the end of each append, at elections, commits and
-//! installed snapshots. Positions more than `SPAN` behind the newest are forgotten. Source: Raft,
-//! section 5.3, "Log Matching".
+//! Logs are compared wherever a node reports a position: at the end of each append, and at
+//! elections, commits and installed snapshots. Positions more than `WINDOW_SIZE` behind the newest
+//! are forgotten. Source: Raft, section 5.3, "Log Matching".
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,14 +17,15 @@ use crate::common::word::{always, plain};
 use crate::raft::group::of_group;
 
 pub const WORD: CheckWord = always(
-    "logs that hold an entry of the same index and term are equal up to it",
+    "if two logs contain an entry with the same index and term, they are identical up to that \
+     entry",
     plain::<LogMatching>,
 );
 
-/// Log positions that a ledger remembers, counted back from the newest.
+/// The number of most recent log positions that a `Window` keeps.
 const SPAN: usize = 16_384;
 
-/// What is known per log position, for the newest `SPAN` positions.
+/// A sliding window with one optional value for each of the newest `WINDOW_SIZE` log indexes.
 pub(crate) struct Window<T> {
     first: u64,
     slots: VecDeque<Option<T>>,
@@ -37,7 +38,8 @@ impl<T> Default for Window<T> {
 }
 
 impl<T> Window<T> {
-    /// The place for what is known at `index`; `None` if it lies too far back.
+    /// Returns the slot for `index`, sliding the window forward if needed, or `None` if `index` is
+    /// too old.
     pub(crate) fn slot(&mut self, index: u64) -> Option<&mut Option<T>> {
         let end = self.first + self.slots.len() as u64;
         if self.slots.is_empty() || index >= end + SPAN as u64 {
@@ -61,14 +63,14 @@ impl<T> Window<T> {
         self.slots.get_mut((index - self.first) as usize)
     }
 
-    /// What is known at `index`.
+    /// Returns the value at `index`, if it is set and still in the window.
     pub(crate) fn get(&self, index: u64) -> Option<&T> {
         let at = index.checked_sub(self.first)?;
         self.slots.get(usize::try_from(at).ok()?)?.as_ref()
     }
 }
 
-/// The end of a log.
+/// The term and chain hash that a host reported for a log index.
 #[derive(Clone, Copy)]
 struct Mark {
     term: u64,
@@ -76,7 +78,8 @@ struct Mark {
     host: usize,
 }
 
-/// Per group and index the first mark of each term; nearly always there is one.
+/// For each group and index, the first entry reported in each term. There is nearly always only
+/// one.
 #[derive(Default)]
 struct LogMatching {
     groups: BTreeMap<u32, Window<(Mark, Vec<Mark>)>>,
@@ -97,8 +100,10 @@ impl LogMatching {
                 let b = node(mark.host);
                 let term = mark.term;
                 let group = of_group(group);
-                let text =
-                    format!("the logs of {a} and {b} differ up to {index}, term {term}{group}");
+                let text = format!(
+                    "the logs of {a} and {b} differ up to index {index}, although both \
+                         entries have term {term}{group}"
+                );
                 Err(Finding { hosts: vec![known.host, mark.host], text })
             }
             None => {
@@ -139,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_different_terms_may_compete_for_a_position() {
+    fn entries_of_different_terms_may_share_an_index() {
         let mut check = LogMatching::default();
         check.holds(0, 7, mark(2, 100, 0)).unwrap();
         check.holds(0, 7, mark(3, 200, 1)).unwrap();
@@ -149,19 +154,22 @@ mod tests {
     }
 
     #[test]
-    fn equal_index_and_term_with_another_history_is_found() {
+    fn same_index_and_term_with_different_prefix_fails() {
         let mut check = LogMatching::default();
         check.holds(0, 7, mark(2, 100, 0)).unwrap();
         check.holds(0, 7, mark(3, 200, 1)).unwrap();
         let finding = check.holds(0, 7, mark(3, 201, 2)).unwrap_err();
-        assert_eq!(finding.text, "the logs of n2 and n3 differ up to 7, term 3");
+        assert_eq!(
+            finding.text,
+            "the logs of n2 and n3 differ up to index 7, although both entries have term 3"
+        );
     }
 
     #[test]
-    fn the_window_slides_and_forgets() {
+    fn window_slides_and_drops_old_indexes() {
         let mut window = Window::default();
         for index in [5, 3, 4, 10, SPAN as u64 + 4] {
-            *window.slot(index).expect("in reach") = Some(index);
+            *window.slot(index).expect("the index is in the window") = Some(index);
         }
         assert_eq!(window.get(5), Some(&5));
         assert_eq!(window.get(4), None, "slid out");

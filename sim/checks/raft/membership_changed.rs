@@ -1,8 +1,8 @@
-//! Should be seen now and then: a node leaves a joint configuration, so a change of members was gone
-//! through with. A sweep that never sees one has tested no change.
+//! Coverage check: a node left a joint configuration, which completes a membership change. A sweep
+//! without this has not tested membership changes.
 //!
-//! Each node that does so counts. Left out: those that learn of a change from a snapshot, and what
-//! the change was (`config_agreed`).
+//! Each node that does so counts, except one that learns of the change from a snapshot.
+//! `config_agreed` checks the change itself.
 
 use std::collections::BTreeSet;
 
@@ -14,11 +14,10 @@ use crate::common::word::sometimes;
 use crate::raft::configs::Config;
 use crate::raft::counter::seen;
 
-pub const WORD: CheckWord =
-    sometimes("a node went through a change of members to its end", |a| seen(a, sees()));
+pub const WORD: CheckWord = sometimes("a node completed a membership change", |a| seen(a, sees()));
 
 fn sees() -> impl FnMut(&Fact<'_>) -> bool {
-    // The nodes that are in a joint configuration, by group.
+    // The (group, host) pairs that are in a joint configuration.
     let mut joint = BTreeSet::new();
     move |fact| {
         let Some(event) = fact.get::<RaftEvent>() else { return false };
@@ -42,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_leaves_a_joint_configuration_has_gone_through_with_it() {
+    fn only_leaving_a_joint_configuration_counts() {
         let boot = goes_by(0, 0);
         let enters = goes_by(4, 0b1);
         let leaves = goes_by(5, 0);

@@ -1,14 +1,13 @@
-//! After the first leader nobody stands for election while nothing has failed: no node is down or
-//! paused, no link between nodes is cut, and none was within the time in parentheses (1 s if there
-//! are none). That time is the excuse for what a fault leaves behind; it should cover a few upper
-//! election timeouts.
+//! Checks that after the first leader, no node starts an election unless something has failed. A
+//! failure is a node that is down or paused, or a partitioned link between nodes, either now or
+//! within the grace period in parentheses (default 1 s). The grace period allows for the
+//! after-effects of a fault, and should cover a few maximum election timeouts.
 //!
-//! It is meant for scenarios in which every delay (a sync's, a link's, a thread's) stays below half
-//! the election timeout: there a leader that lives is always heard in time. Slow disks, slow links
-//! and clocks excuse nothing here. An election that a leader asked for by handing over is not
-//! needless; a node that only asks whether it could win does not stand. What follows the blackout
-//! is not judged. How many there were, with an excuse of 1 s, is the measure
-//! `needless_elections`.
+//! The check is meant for scenarios in which every delay (fsync, network, thread) stays below half
+//! the election timeout, so that a live leader's heartbeats always arrive in time. Slow disks, slow
+//! links and clock faults do not count as failures. Leadership transfers and pre-votes are allowed.
+//! Elections after the final fault are not checked. The metric `needless_elections` counts such
+//! elections with a grace period of 1 s.
 
 use std::time::Duration;
 
@@ -24,8 +23,8 @@ use crate::common::word::always;
 use crate::raft::elections::{Excuse, Leadership};
 
 pub const WORD: CheckWord = always(
-    "after the first leader nobody stands for election while no node is down or paused and no link \
-     is cut, and none was within the last second, or within the time in parentheses; for scenarios \
+    "after the first leader, no node starts an election unless a node was down or paused or a \
+     link was partitioned within the last second (or the time in parentheses); for scenarios \
      whose delays stay below half the election timeout",
     make,
 );
@@ -55,8 +54,8 @@ impl NoNeedlessElection {
         }
         let Some(quiet) = self.excuse.is_over(fact.at) else { return Ok(()) };
         let text = format!(
-            "{} stood for election, though for {} ms no node had been down or paused and no link \
-             cut",
+            "{} started an election, although for {} ms no node had been down or paused and no \
+             link partitioned",
             node(fact.host),
             millis(quiet)
         );
@@ -84,7 +83,7 @@ mod tests {
         RaftEvent::Leader { group: 1, term: 1, last_index: 0, last_term: 0, chain: 0 };
     const STANDS: RaftEvent = RaftEvent::Candidate { group: 1, term: 2 };
 
-    /// Facts: (ms, host, event).
+    /// Runs the check on events given as (time in ms, host, event).
     fn judge(facts: &[(u64, usize, &dyn Event)], disturbed: bool) -> Result<(), Finding> {
         let leadership = Leadership::default();
         let dark = false;
@@ -97,23 +96,23 @@ mod tests {
     }
 
     #[test]
-    fn the_excuse_may_be_given() {
+    fn grace_period_argument_is_optional() {
         assert!(make(None).is_ok() && make(Some("300ms")).is_ok());
         assert!(make(Some("300")).err().expect("refused").contains("no unit"));
     }
 
     #[test]
-    fn an_election_without_a_failure_is_found() {
+    fn election_without_failure_fails() {
         let finding = judge(&[(200, 0, &LEADS), (3_000, 1, &STANDS)], false).unwrap_err();
         assert_eq!(
             finding.text,
-            "n2 stood for election, though for 3000.000 ms no node had been down or paused and no \
-             link cut"
+            "n2 started an election, although for 3000.000 ms no node had been down or paused \
+             and no link partitioned"
         );
     }
 
     #[test]
-    fn the_first_election_and_those_of_failures_are_not_needless() {
+    fn first_election_and_elections_after_failures_pass() {
         judge(&[(3_000, 1, &STANDS)], false).unwrap();
         judge(&[(200, 0, &LEADS), (3_000, 1, &STANDS)], true).unwrap();
         let pause = KernelEvent::Paused;
@@ -127,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn handing_over_and_the_blackout_are_no_reason() {
+    fn elections_after_transfer_or_final_fault_pass() {
         let hands = RaftEvent::TransferStarted { group: 1, term: 1, to: 2 };
         judge(&[(200, 0, &LEADS), (4_000, 0, &hands), (4_010, 1, &STANDS)], false).unwrap();
         let dark = KernelEvent::Phase { name: "blackout" };
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_disk_or_a_collection_is_no_excuse_and_a_process_that_was_ended_is() {
+    fn oom_kill_excuses_election_but_slow_disk_or_gc_does_not() {
         let collected = KernelEvent::Collected { full: true, live: 1, garbage: 9, ns: 800_000_000 };
         let judged = |event: &KernelEvent| {
             judge(&[(200, 0, &LEADS), (2_900, 0, event), (3_000, 1, &STANDS)], false)

@@ -1,11 +1,10 @@
-//! A group changes its members one change at a time: no entry that changes the configuration enters
-//! a log in which another lies that is not committed yet. Two at once could make majorities that
-//! have no member in common.
+//! Checks that a group makes one membership change at a time: no configuration entry is appended to
+//! a log that has an uncommitted one. Two concurrent changes could create disjoint majorities.
 //!
-//! Committed is what any node has stated to be. The guilty entry is named when it is appended, at
-//! the leader, without waiting for the day on which it hurts. Left out: what the changes say
-//! (`config_agreed`). Source: Ongaro's thesis, 4.1, and his correction of 2015 to single-server
-//! changes; etcd's `pendingConfIndex`.
+//! An entry counts as committed once any node has reported it so. The violation is reported when
+//! the leader appends the entry, before it does any damage. `config_agreed` checks the contents of
+//! the changes. Source: Ongaro's thesis, 4.1, and the 2015 correction to single-server changes;
+//! etcd's `pendingConfIndex`.
 
 use std::collections::BTreeMap;
 
@@ -18,19 +17,19 @@ use crate::common::word::{always, plain};
 use crate::raft::group::of_group;
 
 pub const WORD: CheckWord = always(
-    "no change of members enters a log while another one there is not committed",
+    "no membership change is appended to a log while an earlier one in it is uncommitted",
     plain::<OneChange>,
 );
 
 #[derive(Default)]
 struct Group {
-    /// The greatest index that a node knew to be committed.
+    /// The highest commit index that any node has reported.
     committed: u64,
-    /// The changes in each node's log.
+    /// The indexes of the configuration entries in each node's log.
     changes: BTreeMap<usize, Vec<u64>>,
 }
 
-/// Changes and commits of each group.
+/// The membership changes and commit index of each group.
 #[derive(Default)]
 struct OneChange {
     groups: BTreeMap<u32, Group>,
@@ -41,7 +40,7 @@ impl OneChange {
         self.groups.entry(group).or_default()
     }
 
-    /// What lay in the log from there on is gone.
+    /// Forgets the host's changes from index `first` on, which were overwritten.
     fn overwrites(&mut self, id: u32, host: usize, first: u64) {
         if let Some(changes) = self.group(id).changes.get_mut(&host) {
             changes.retain(|index| *index < first);
@@ -93,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_change_may_come_once_the_last_is_committed() {
+    fn next_change_may_follow_a_committed_one() {
         let mut check = OneChange::default();
         check.appends(1, 0, 10).unwrap();
         check.group(1).committed = 10;
@@ -104,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_one_meanwhile_is_found() {
+    fn second_change_while_first_is_uncommitted_fails() {
         let mut check = OneChange::default();
         check.group(1).committed = 9;
         check.appends(1, 3, 10).unwrap();
@@ -114,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_was_overwritten_is_none() {
+    fn overwritten_change_is_not_pending() {
         let mut check = OneChange::default();
         check.appends(1, 3, 10).unwrap();
         check.overwrites(1, 3, 10);

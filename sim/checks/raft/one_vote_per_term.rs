@@ -1,10 +1,10 @@
-//! A node grants at most one vote in a term, across restarts. A vote counts from the moment the
-//! message leaves; a node that forgets it (because the disk did not have it yet, or got the term
-//! without the vote) may elect two leaders of one term together with others like it.
+//! Checks that a node grants at most one vote per term, even across restarts. A vote counts from
+//! the moment its message is sent. Nodes that forget a vote (because it was not yet durable, or
+//! because the term was persisted without it) can elect two leaders in one term.
 //!
-//! It judges the votes that left, whether or not they arrived or changed an outcome: the defect
-//! shows long before two leaders do. Source: Raft, section 5.2, and the persistent state of figure
-//! 2.
+//! The check examines every vote sent, whether or not it arrived or changed the result, so it finds
+//! the bug long before two leaders appear. Source: Raft, section 5.2, and the persistent state in
+//! figure 2.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,17 @@ use crate::common::node::{death, node};
 use crate::common::word::{always, plain};
 use crate::raft::group::of_group;
 
-pub const WORD: CheckWord =
-    always("a node grants at most one vote in a term, across restarts", plain::<OneVotePerTerm>);
+pub const WORD: CheckWord = always(
+    "a node grants at most one vote per term, even across restarts",
+    plain::<OneVotePerTerm>,
+);
 
 struct Vote {
     to: u64,
     boot: u32,
 }
 
-/// All votes by (group, term, voter), and how each node last died.
+/// All votes by (group, term, voter), and how each node's process last ended.
 #[derive(Default)]
 struct OneVotePerTerm {
     votes: BTreeMap<(u32, u64, usize), Vote>,
@@ -74,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_vote_may_be_said_again() {
+    fn same_vote_may_be_repeated() {
         let mut check = OneVotePerTerm::default();
         for boot in 1..4 {
             assert_eq!(check.grants((0, 4), (2, boot), 1), Ok(()));
@@ -84,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_vote_names_what_lies_between() {
+    fn second_vote_names_the_failure_in_between() {
         let mut check = OneVotePerTerm::default();
         check.grants((0, 4), (2, 1), 1).unwrap();
         check.deaths.insert(2, "power loss");

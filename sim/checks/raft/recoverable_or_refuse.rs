@@ -1,14 +1,21 @@
-//! A node whose disk was damaged stops, or comes back with all that it had promised; it never starts
-//! quietly from less. When it has read such a disk, its log must reach as far as it had acknowledged
-//! (less what a leader has replaced since), its term must not be lower than one it voted or
-//! acknowledged in, and in a term in which it voted it must remember for whom.
+//! Checks that a node with a damaged disk either stops or recovers everything that it promised. It
+//! must never silently start with less. After recovering from such a disk:
 //!
-//! Whether a disk is damaged is the kernel's word: bytes that were durable came out changed or
-//! unreadable, such that checksums can tell. From then on every recovery of that host is looked at.
-//! Left out: hosts that forgot without a trace (a lost write, a wiped disk), for nobody can ask
-//! a node to know that; nodes whose disks are sound (`one_vote_per_term` and `fsync_before_ack` find
-//! those); what a node counted without a message, such as a leader's own log; repair by peers before
-//! serving, which this node does not do. Serving wrong data is for the checks of logs, states and reads.
+//! - its log must reach the last index that it acknowledged, except for entries that a leader has
+//!   since replaced
+//! - its term must not be lower than any term in which it voted or acknowledged entries
+//! - if it voted in its current term, it must remember that vote
+//!
+//! The simulator decides whether a disk is damaged: durable bytes were changed or made unreadable
+//! in a way that checksums can detect. From then on, every recovery of that host is checked.
+//!
+//! Not checked:
+//! - undetectable data loss (a lost write, a wiped disk), which no node can be expected to notice
+//! - nodes with intact disks (see `one_vote_per_term` and `fsync_before_ack`)
+//! - anything that a node counts without sending a message, such as a leader's own log
+//! - repair from peers before serving, which this node does not do
+//! - serving wrong data, which the checks of logs, states and reads detect
+//!
 //! Source: Alagappan et al., FAST 2018 (protocol-aware recovery): a crash is not a corruption.
 
 use std::collections::BTreeMap;
@@ -22,22 +29,23 @@ use crate::common::word::{always, plain};
 use crate::raft::group::of_group;
 
 pub const WORD: CheckWord = always(
-    "a node whose disk was damaged stops, or comes back with all that it promised",
+    "a node with a damaged disk either stops or recovers every entry, term and vote that it \
+     promised",
     plain::<RecoverableOrRefuse>,
 );
 
-/// What a node has promised in a group.
+/// The state that a node has promised to keep in one group.
 #[derive(Clone, Copy, Debug, Default)]
 struct Promised {
-    /// It acknowledged its log up to here.
+    /// The highest log index that the node acknowledged.
     acked: u64,
-    /// The highest term in which it promised anything.
+    /// The highest term in which the node voted or acknowledged entries.
     term: u64,
-    /// Its vote in that term, if it gave one.
+    /// The node's vote in `term`, if any.
     vote: Option<u64>,
 }
 
-/// What it found when it came back.
+/// The last log index, term and vote that a node recovered from its disk.
 #[derive(Clone, Copy, Debug)]
 struct Found {
     last: u64,
@@ -59,19 +67,22 @@ impl Promised {
         }
     }
 
-    /// Entries from `first` on were replaced.
+    /// Records that the entries from index `first` on were replaced.
     fn replaces(&mut self, first: u64) {
         self.acked = self.acked.min(first.saturating_sub(1));
     }
 
-    /// What is missing of what was promised.
+    /// Describes the first promise that the recovered state breaks, if any.
     fn missing(&self, found: Found) -> Option<String> {
         let Found { last, term, vote } = found;
         if last < self.acked {
-            return Some(format!("its log ends at {last}, and it acknowledged {}", self.acked));
+            return Some(format!("its log ends at {last}, but it acknowledged {}", self.acked));
         }
         if term < self.term {
-            return Some(format!("it is in term {term}, and it promised in term {}", self.term));
+            return Some(format!(
+                "its term is {term}, but it voted or acknowledged entries in term {}",
+                self.term
+            ));
         }
         match self.vote {
             Some(to) if term == self.term && vote != to => {
@@ -82,7 +93,7 @@ impl Promised {
     }
 }
 
-/// Per group and node what was promised.
+/// The promises of each (group, host).
 #[derive(Default)]
 struct RecoverableOrRefuse {
     promised: BTreeMap<(u32, usize), Promised>,
@@ -95,7 +106,7 @@ impl RecoverableOrRefuse {
         let name = node(host);
         let group = of_group(group);
         let text =
-            format!("{name}{group} started from a damaged disk as if it were whole: {missing}");
+            format!("{name}{group} started from a damaged disk as if it were intact: {missing}");
         Err(Finding::at(host, text))
     }
 }
@@ -145,26 +156,26 @@ mod tests {
     const ALL: Found = Found { last: 92, term: 4, vote: 5 };
 
     #[test]
-    fn whoever_comes_back_with_all_of_it_is_welcome() {
+    fn recovering_everything_passes() {
         check().recovers(1, 2, ALL).unwrap();
         check().recovers(1, 2, Found { last: 99, term: 6, vote: 0 }).unwrap();
         check().recovers(1, 1, Found { last: 0, term: 0, vote: 0 }).unwrap();
     }
 
     #[test]
-    fn whoever_comes_back_with_less_should_have_refused() {
+    fn recovering_less_than_promised_fails() {
         let text = |found| check().recovers(1, 2, found).unwrap_err().text;
         assert_eq!(
             text(Found { last: 91, ..ALL }),
-            "n3 started from a damaged disk as if it were whole: its log ends at 91, and it \
+            "n3 started from a damaged disk as if it were intact: its log ends at 91, but it \
              acknowledged 92"
         );
-        assert!(text(Found { term: 3, ..ALL }).contains("it promised in term 4"));
+        assert!(text(Found { term: 3, ..ALL }).contains("acknowledged entries in term 4"));
         assert!(text(Found { vote: 0, ..ALL }).contains("forgotten its vote for n5 in term 4"));
     }
 
     #[test]
-    fn a_vote_of_an_earlier_term_may_be_forgotten() {
+    fn vote_of_earlier_term_may_be_forgotten() {
         let mut promised = Promised::default();
         promised.votes(4, 5);
         promised.acks(6, 10);

@@ -1,7 +1,7 @@
-//! Measures: what nodes refused or had to give up. A peer's request beyond `body_limit`, a snapshot of
-//! the own state that could not be taken, and a snapshot that could not be restored for want of
-//! memory. Each is tried again, so a lasting cause is counted again and again. Left out: snapshots that
-//! did not reach a peer, which their sender states.
+//! Metrics of work that nodes rejected or abandoned: peer requests larger than `body_limit`, local
+//! snapshots that failed, and snapshots that could not be restored for lack of memory. Each is
+//! retried, so a persistent cause is counted repeatedly. Snapshots that did not reach a peer are
+//! not counted; their sender emits an event for them.
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
@@ -10,9 +10,9 @@ use seed::registry::CheckWord;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures what nodes refused or gave up: bodies_refused, requests of peers beyond body_limit; \
-     snapshots_failed, own snapshots that could not be taken; restores_failed, snapshots for which \
-     there was no memory",
+    "measures rejected and failed work: bodies_refused (peer requests larger than body_limit), \
+     snapshots_failed (local snapshots that failed), restores_failed (snapshots not restored for \
+     lack of memory)",
     plain::<Refusals>,
 );
 

@@ -1,11 +1,12 @@
-//! The end of a log that a leader has replaced does not come back at a boot, once the node has acknowledged
-//! what took its place. A log that is new at its beginning and old at its end claims an earlier term than it
-//! has, so its node votes for candidates that lack what it promised. Mostly the next leader mends it first,
-//! and no other check sees anything.
+//! Checks that a log suffix that a leader has overwritten does not reappear after a reboot, once
+//! the node has acknowledged the new entries. A log with new entries followed by old ones reports
+//! too low a last term, so the node votes for candidates that lack entries it acknowledged. The
+//! next leader usually repairs the log first, so no other check notices.
 //!
-//! An entry of one index and term has one history, so it can only come back if its predecessors are replaced
-//! once more. Like `fsync_before_ack` it is a claim for nodes that acknowledge only what is durable. Left
-//! out: disks that a fault has damaged or made forget. Source: Raft, section 5.3.
+//! An entry with a given index and term has only one history, so it can validly return only if its
+//! predecessors are replaced again. Like `fsync_before_ack`, this invariant applies to nodes that
+//! acknowledge only durable entries. Disks that a fault has damaged or that lost data are not
+//! checked. Source: Raft, section 5.3.
 
 use std::collections::BTreeMap;
 
@@ -18,22 +19,22 @@ use crate::common::word::{always, plain};
 use crate::raft::group::of_group;
 
 pub const WORD: CheckWord = always(
-    "entries that a leader has replaced are not there after a boot, once their node has \
+    "entries that a leader has overwritten do not reappear after a reboot, once the node has \
      acknowledged the new ones",
     plain::<ReplacedStaysGone>,
 );
 
-/// What a node gave up last.
+/// The log suffix that a node discarded most recently.
 struct Gone {
-    /// For the leader of this term, from this index on.
+    /// The term of the leader that replaced the suffix.
     term: u64,
     first: u64,
-    /// Index and term of the last entry.
+    /// The index and term of the suffix's last entry.
     end: (u64, u64),
     acknowledged: bool,
 }
 
-/// By host and group.
+/// The most recently replaced suffix of each (host, group).
 #[derive(Default)]
 struct ReplacedStaysGone(BTreeMap<(usize, u32), Gone>);
 
@@ -65,8 +66,8 @@ impl Check for ReplacedStaysGone {
                     let who = node(fact.host);
                     let group = of_group(group);
                     let text = format!(
-                        "{who} boots with a log to {last} of term {last_term}, which it had given up \
-                         from {first} on in term {term}{group}"
+                        "{who} recovered entry {last} of term {last_term}, although entries from \
+                         {first} on were overwritten in term {term}{group}"
                     );
                     return Err(Finding::at(fact.host, text));
                 }

@@ -1,7 +1,7 @@
-//! Should be seen now and then: a node got its state as a snapshot from a peer, because the log it
-//! lacked was gone. What follows the blackout does not count.
+//! Coverage check: a node installed a snapshot from a peer, because the log entries that it needed
+//! had been compacted. Events after the final fault do not count.
 //!
-//! How often, per run, is the measure `snapshots_installed`. Source: Raft, section 7.
+//! The metric `snapshots_installed` gives the number per run. Source: Raft, section 7.
 
 use raft_driver::event::RaftEvent;
 use seed::check::Fact;
@@ -10,8 +10,7 @@ use seed::registry::CheckWord;
 use crate::common::word::sometimes;
 use crate::raft::counter::seen;
 
-pub const WORD: CheckWord =
-    sometimes("a node got its state as a snapshot from a peer", |a| seen(a, sees));
+pub const WORD: CheckWord = sometimes("a node installed a snapshot from a peer", |a| seen(a, sees));
 
 fn sees(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(RaftEvent::SnapshotInstalled { .. }))
@@ -23,7 +22,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn what_a_peer_sent_counts_and_an_own_snapshot_does_not() {
+    fn installed_snapshot_counts_but_local_one_does_not() {
         let installed =
             RaftEvent::SnapshotInstalled { group: 0, index: 9, term: 2, chain: 7, state_hash: 5 };
         let took_ns = 5;

@@ -1,10 +1,10 @@
-//! Should be seen now and then: the consensus loop ran late by more than a heartbeat while the same
-//! host was taking a snapshot. This is how a healthy cluster comes to elect: the thread that
-//! answers heartbeats serialises state instead.
+//! Coverage check: the consensus loop was delayed by more than a heartbeat interval while its host
+//! was taking a snapshot. This is how a healthy cluster ends up in an election: the thread that
+//! handles heartbeats is serialising state instead.
 //!
-//! The two overlap if the time in which the loop should have run meets the time from the snapshot's
-//! start to its durability. Lateness in which the host was paused is not counted. Whether an
-//! election came of it is the business of `needless_elections`.
+//! The delay counts if it overlaps the time from the snapshot's start until it is durable. A delay
+//! during which the host was paused does not count. The metric `needless_elections` shows whether
+//! an election followed.
 
 use std::collections::BTreeMap;
 
@@ -18,20 +18,20 @@ use crate::common::node::death;
 use crate::common::word::{plain, sometimes};
 
 pub const WORD: CheckWord = sometimes(
-    "a consensus loop ran late by more than a heartbeat while its host took a snapshot",
+    "a consensus loop was delayed by more than a heartbeat interval while its host took a snapshot",
     plain::<SnapshotStarved>,
 );
 
-/// What a host did lately.
+/// A host's most recent snapshot and resume from a pause.
 #[derive(Clone, Copy, Debug, Default)]
 struct Lately {
-    /// Its newest snapshot's start, and its end if it has one.
+    /// The start of the latest snapshot, and its end if it has finished.
     snapshot: Option<(Time, Option<Time>)>,
     resumed: Option<Time>,
 }
 
 impl Lately {
-    /// Whether a loop that ran at `at`, late by `late`, was kept waiting by the snapshot.
+    /// Whether the snapshot delayed a loop that ran at time `at`, `delay` after it was due.
     fn starved(&self, at: Time, late: Time) -> bool {
         let due = at.saturating_sub(late);
         let paused = self.resumed.is_some_and(|resumed| resumed >= due);
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lateness_during_a_snapshot_is_starvation() {
+    fn delay_during_snapshot_is_starvation() {
         let open = Lately { snapshot: Some((100, None)), resumed: None };
         assert!(open.starved(800, 600));
         let ended = Lately { snapshot: Some((100, Some(700))), resumed: Some(50) };
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn lateness_at_another_time_or_in_a_pause_is_not() {
+    fn delay_outside_snapshot_or_during_pause_is_not_starvation() {
         assert!(!Lately::default().starved(800, 600));
         let ended = Lately { snapshot: Some((100, Some(150))), resumed: None };
         assert!(!ended.starved(800, 600));

@@ -1,7 +1,7 @@
-//! Measures: own snapshots that became durable, the longest of them from start to durability, and
-//! snapshots that a node got from a peer. Of the first five of each host it is measured one by one how
-//! long they took to serialise, for a full snapshot takes longer with all that was written before it. A
-//! snapshot that a crash or the end of the run cut short counts nowhere.
+//! Metrics of snapshots: the number of local snapshots that became durable, the longest time from
+//! start to durability, and the number installed from peers. The serialisation time of each host's
+//! first five snapshots is reported separately, because a full snapshot takes longer as the state
+//! grows. A snapshot that is interrupted by a crash or by the end of the run is not counted.
 
 use std::collections::BTreeMap;
 
@@ -13,21 +13,21 @@ use seed::registry::CheckWord;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures snapshots: snapshots, how many a node took that became durable; snapshot_max, the \
-     longest from start to durability; snapshots_installed, how many came from a peer; snapshot_1 \
-     to snapshot_5, how long the first to the fifth of a host took to serialise",
+    "measures snapshots: snapshots (local snapshots that became durable), snapshot_max (longest \
+     time from start to durability), snapshots_installed (received from a peer), snapshot_1 to \
+     snapshot_5 (time to serialise a host's first to fifth snapshot)",
     plain::<Snapshots>,
 );
 
-/// Names of the snapshots of a host that are measured one by one.
+/// The metric names for a host's first five snapshots.
 const NAMES: [&str; 5] = ["snapshot_1", "snapshot_2", "snapshot_3", "snapshot_4", "snapshot_5"];
 
 #[derive(Default)]
 struct Snapshots {
     taken: u64,
-    /// By group and host, how many it took.
+    /// The number of snapshots taken by each (group, host).
     counts: BTreeMap<(u32, usize), usize>,
-    /// The longest of the first ones, of the second ones ...
+    /// The longest serialisation time of any host's first snapshot, second snapshot, and so on.
     nth: Vec<Time>,
     longest: Time,
     installed: u64,
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_is_kept_and_an_unfinished_one_does_not_count() {
+    fn longest_is_kept_and_unfinished_snapshot_is_ignored() {
         let mut check = Snapshots::default();
         for took_ns in [5, 9, 7] {
             check.note(0, &RaftEvent::SnapshotStarted { group: 0, index: 1, bytes: 1 });
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_five_count_one_by_one_at_the_host_that_took_longest() {
+    fn first_five_snapshots_report_the_slowest_host() {
         let mut check = Snapshots::default();
         for (host, took_ns) in [(0, 4), (1, 6), (1, 2), (0, 3), (0, 1), (0, 1), (0, 8), (0, 99)] {
             check.note(host, &finished(500, took_ns));

@@ -1,9 +1,9 @@
-//! Every node puts the same entries through its state machine in the same order, each once; so
-//! whoever has applied up to an index has the same log behind it and the same state, also after a
-//! restart and when the state came as a snapshot.
+//! Checks that every node applies the same entries in the same order, each exactly once. Nodes at
+//! the same applied index therefore have the same log and the same state, even after a restart or
+//! after installing a snapshot.
 //!
-//! Compared are the chain hash and the state's own hash where two nodes stop at the same index;
-//! positions far behind the newest are forgotten. Source: Raft, section 5.4.3, "State Machine
+//! The chain hash and the state hash are compared whenever two nodes report the same applied index.
+//! Indexes far behind the newest are forgotten. Source: Raft, section 5.4.3, "State Machine
 //! Safety"; TigerBeetle's StateChecker.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use crate::raft::group::of_group;
 use crate::raft::log_matching::Window;
 
 pub const WORD: CheckWord = always(
-    "all nodes apply the same entries in the same order, once, and reach the same state",
+    "all nodes apply the same entries in the same order, exactly once, and reach the same state",
     plain::<StateMachineSafety>,
 );
 
@@ -29,7 +29,7 @@ struct State {
     host: usize,
 }
 
-/// Per group the states that were reached, and how far each node is.
+/// The state at each index of each group, and the applied index of each (group, host).
 #[derive(Default)]
 struct StateMachineSafety {
     states: BTreeMap<u32, Window<State>>,
@@ -52,7 +52,10 @@ impl StateMachineSafety {
         if first != before + 1 {
             let name = node(state.host);
             let group = of_group(group);
-            let text = format!("{name}{group} applied {first} to {last} upon {before}");
+            let text = format!(
+                "{name}{group} applied entries {first} to {last}, but its last applied index was \
+                 {before}"
+            );
             return Err(Finding::at(state.host, text));
         }
         self.reaches(group, last, state)
@@ -76,7 +79,7 @@ impl StateMachineSafety {
         let a = node(first.host);
         let b = node(state.host);
         let group = of_group(group);
-        let text = format!("{a} and {b}{group} applied {what} (to {index})");
+        let text = format!("{a} and {b}{group} applied {what} (up to index {index})");
         Err(Finding { hosts: vec![first.host, state.host], text })
     }
 }
@@ -113,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_states_are_reached_by_log_and_by_snapshot_and_again_after_a_restart() {
+    fn same_state_by_log_snapshot_or_replay_passes() {
         let mut check = StateMachineSafety::default();
         check.applies(0, (1, 4), state(40, 4, 0)).unwrap();
         check.applies(0, (5, 9), state(90, 9, 0)).unwrap();
@@ -124,21 +127,25 @@ mod tests {
     }
 
     #[test]
-    fn other_entries_and_another_state_are_found() {
+    fn different_entries_or_states_fail() {
         let mut check = StateMachineSafety::default();
         check.applies(0, (1, 4), state(40, 4, 0)).unwrap();
         let finding = check.applies(0, (1, 4), state(41, 4, 1)).unwrap_err();
-        assert_eq!(finding.text, "n1 and n2 applied different entries (to 4)");
+        assert_eq!(finding.text, "n1 and n2 applied different entries (up to index 4)");
         let finding = check.installs(0, 4, state(40, 5, 2)).unwrap_err();
-        assert!(finding.text.contains("but have different states (to 4)"), "{}", finding.text);
+        assert!(
+            finding.text.contains("but have different states (up to index 4)"),
+            "{}",
+            finding.text
+        );
     }
 
     #[test]
-    fn an_entry_twice_and_a_hole_are_found() {
+    fn repeated_or_skipped_entry_fails() {
         let mut check = StateMachineSafety::default();
         check.applies(0, (1, 4), state(40, 4, 0)).unwrap();
         let finding = check.applies(0, (4, 5), state(50, 5, 0)).unwrap_err();
-        assert_eq!(finding.text, "n1 applied 4 to 5 upon 4");
+        assert_eq!(finding.text, "n1 applied entries 4 to 5, but its last applied index was 4");
         assert!(check.applies(0, (7, 8), state(80, 8, 0)).is_err());
     }
 }

@@ -1,6 +1,6 @@
-//! Measures: how late the consensus loops ran at worst, and how often one ran late by more than a
-//! heartbeat. A loop is late when something else held its thread or its core, or when its process
-//! was paused.
+//! Metrics of consensus loop delays: the longest delay, and how often a delay exceeded the
+//! heartbeat interval. A loop is delayed when other work occupies its thread or core, or when its
+//! process is paused.
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
@@ -10,8 +10,8 @@ use seed::registry::CheckWord;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures consensus loops: thread_late_max, how late one ran at worst; thread_late_count, how \
-     often one was late by more than a heartbeat",
+    "measures consensus loop delays: thread_late_max (the longest), thread_late_count (how many \
+     exceeded the heartbeat interval)",
     plain::<Threads>,
 );
 
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_is_kept() {
+    fn longest_delay_is_kept() {
         let mut check = Threads::default();
         check.late(700);
         check.late(80);

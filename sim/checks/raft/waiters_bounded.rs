@@ -1,10 +1,11 @@
-//! Nobody waits in a node for ever: its process never has more tasks than the number in parentheses, nor
-//! do more wait in one of its groups for what becomes of a proposal or a read. A waiter whose client is
-//! long gone, and whom nobody will ever tell anything, is a leak that no single request shows.
+//! Checks that a node does not leak waiters. Neither the number of tasks in its process nor the
+//! number of requests waiting for a proposal or read in one group may exceed the limit in
+//! parentheses. A waiter whose client is gone and that is never woken is a leak that no single
+//! request reveals.
 //!
-//! Tasks are counted by the machinery, at every fact about the node. Waiters are counted by the node,
-//! which says so whenever they have grown by 32 over the most that it had in that boot: so many may go
-//! unnoticed. Left out: connections (they are tasks here), bytes (`in_flight_bounded`).
+//! The simulator counts tasks at every event of the node. The node counts its own waiters and emits
+//! an event whenever they exceed the previous maximum of that boot by 32, so an excess of up to 32
+//! can go unnoticed. Connections are counted only as tasks, and `in_flight_bounded` covers bytes.
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, View};
@@ -14,18 +15,20 @@ use crate::common::node::node;
 use crate::common::word::always;
 
 pub const WORD: CheckWord = always(
-    "a node never has more tasks, nor more who wait for a proposal or a read, than the number in \
-     parentheses",
+    "a node never has more tasks, or more requests waiting for a proposal or read, than the \
+     number in parentheses",
     make,
 );
 
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let example = "write for example `waiters_bounded(500)`";
-    let text = argument.ok_or(format!("how many? {example}"))?;
-    let most =
-        text.trim().parse::<u64>().map_err(|_| format!("`{text}` is no number; {example}"))?;
+    let example = "for example `waiters_bounded(500)`";
+    let text = argument.ok_or(format!("a limit is required, {example}"))?;
+    let most = text
+        .trim()
+        .parse::<u64>()
+        .map_err(|_| format!("`{text}` is not a whole number; write a limit, {example}"))?;
     if most == 0 {
-        return Err(format!("no node has nobody who waits; {example}"));
+        return Err(format!("the limit must be greater than 0, {example}"));
     }
     Ok(Box::new(WaitersBounded { most }))
 }
@@ -47,7 +50,7 @@ impl WaitersBounded {
         }
         let name = node(fact.host);
         let most = self.most;
-        Err(Finding::at(fact.host, format!("{name} has {count} {what}; it may have {most}")))
+        Err(Finding::at(fact.host, format!("{name} has {count} {what}; the limit is {most}")))
     }
 }
 
@@ -67,14 +70,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_number_is_given() {
+    fn argument_must_be_a_positive_number() {
         assert!(make(Some("500")).is_ok());
         assert!(make(None).err().expect("refused").contains("waiters_bounded(500)"));
         assert!(make(Some("0")).is_err() && make(Some("many")).is_err());
     }
 
     #[test]
-    fn tasks_and_waiters_may_reach_the_bound_and_no_more() {
+    fn tasks_and_waiters_may_reach_but_not_exceed_limit() {
         let check = WaitersBounded { most: 100 };
         let judge = |event: &dyn host::Event, tasks| {
             check.judge(&Fact { at: 1, host: 2, boot: 1, event }, tasks).map_err(|f| f.text)
@@ -82,11 +85,11 @@ mod tests {
         let booted = KernelEvent::Booted { boot: 1 };
         let grew = |count| RaftEvent::WaitersGrew { group: 1, count };
         assert_eq!(judge(&booted, 100), Ok(()));
-        assert_eq!(judge(&booted, 101).unwrap_err(), "n3 has 101 tasks; it may have 100");
+        assert_eq!(judge(&booted, 101).unwrap_err(), "n3 has 101 tasks; the limit is 100");
         assert_eq!(judge(&grew(100), 3), Ok(()));
         assert_eq!(
             judge(&grew(132), 3).unwrap_err(),
-            "n3 has 132 requests that wait for their outcome; it may have 100"
+            "n3 has 132 requests that wait for their outcome; the limit is 100"
         );
     }
 }

@@ -1,9 +1,10 @@
-//! Measures: how large the log files of one node grew at most, and what power losses did to files:
-//! how many took something, how many bytes in all, and how often a node cut a torn tail at its boot.
+//! Metrics of the peak size of a node's log files, and of the effects of power losses: how many
+//! discarded data, how many bytes they discarded, and how often a node truncated a torn tail at
+//! boot.
 //!
-//! Sizes are those of the files themselves, looked at when a segment begins, when a snapshot is
-//! durable (which is just before the log is cut) and at the end. Between two looks a log can be
-//! larger by less than a segment.
+//! File sizes are sampled when a segment is created, when a snapshot becomes durable (just before
+//! the log is compacted), and at the end. Between samples a log can be larger by less than one
+//! segment.
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
@@ -13,20 +14,20 @@ use seed::registry::CheckWord;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures log files: wal_segments_max and wal_bytes_max, the most files and bytes of one node; \
-     and power losses: tails_lost, those that took bytes; lost_bytes, how many in all; tail_cuts, \
-     torn ends of logs that nodes cut at their boot",
+    "measures log files and power losses: wal_segments_max and wal_bytes_max (peak files and \
+     bytes on one node), tails_lost (power losses that discarded bytes), lost_bytes (total \
+     discarded), tail_cuts (torn log tails truncated at boot)",
     plain::<Wal>,
 );
 
-/// Where nodes keep their log.
+/// The directory of a node's log files.
 pub(crate) const LOG: &str = "wal/";
 
 #[derive(Default)]
 struct Wal {
-    /// The most segments of one node.
+    /// The peak number of segments on one node.
     segments: u64,
-    /// The most bytes of one node.
+    /// The peak log size on one node.
     bytes: u64,
     tails_lost: u64,
     lost_bytes: u64,
@@ -44,7 +45,7 @@ impl Wal {
         self.lost_bytes += lost;
     }
 
-    /// All measures, given the largest log at the end.
+    /// Returns the metrics. `bytes_at_end` is the size of the largest log at the end of the run.
     fn all(&self, bytes_at_end: u64) -> Vec<Measure> {
         let one = |name, value, unit| Measure { name, value, unit };
         vec![
@@ -88,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_log_and_the_sum_of_losses_are_kept() {
+    fn peak_log_size_and_total_loss_are_kept() {
         let mut check = Wal::default();
         check.looked(2, 900);
         check.looked(3, 100);
@@ -99,12 +100,12 @@ mod tests {
     }
 
     #[test]
-    fn every_measure_is_explained() {
+    fn description_lists_every_metric() {
         assert!(Wal::default().all(0).iter().all(|m| WORD.about.contains(m.name)));
     }
 
     #[test]
-    fn a_log_that_is_largest_at_the_end_counts() {
+    fn final_log_size_counts_towards_peak() {
         let mut check = Wal::default();
         check.looked(1, 110);
         assert_eq!(check.all(4_000)[1].value, 4_000);

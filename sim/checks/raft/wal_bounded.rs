@@ -1,11 +1,11 @@
-//! The log files of a node never take more room than the size in parentheses. What counts is the
-//! files themselves, not what the node says of them: all bytes below `wal/`, durable or not.
+//! Checks that a node's log files never exceed the size in parentheses. It counts all bytes under
+//! `wal/`, durable or not, rather than a size that the node reports.
 //!
-//! They are looked at when a segment begins and when a snapshot is durable, which is just before
-//! the log is cut; between two looks a log can be larger by less than a segment. The size has to
-//! leave room for what the node may keep: the entries of a snapshot interval, those it keeps behind
-//! a snapshot, one snapshot's time of writes, and a segment. Source: etcd's advice to compact, and
-//! the report `confman_insights`, whose log grew with the snapshot interval.
+//! The size is sampled when a segment is created and when a snapshot becomes durable, which is just
+//! before the log is compacted. Between samples a log can be larger by less than one segment. The
+//! limit must allow for the entries of one snapshot interval, the entries retained behind a
+//! snapshot, the writes made while a snapshot is taken, and one segment. Source: etcd's advice to
+//! compact, and the report `confman_insights`, whose log grew with the snapshot interval.
 
 use host::unit::{Size, parse_size, show_size};
 use raft_driver::event::RaftEvent;
@@ -16,15 +16,14 @@ use crate::common::node::node;
 use crate::common::word::always;
 use crate::raft::wal::LOG;
 
-pub const WORD: CheckWord =
-    always("the log files of a node never take more than the size in parentheses", make);
+pub const WORD: CheckWord = always("a node's log files never exceed the size in parentheses", make);
 
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let example = "write for example `wal_bounded(2MB)`";
-    let text = argument.ok_or(format!("how large may the log be? {example}"))?;
+    let example = "for example `wal_bounded(2MB)`";
+    let text = argument.ok_or(format!("a size is required, {example}"))?;
     let most = parse_size(text)?;
     if most.0 == 0 {
-        return Err(format!("no log fits into nothing; {example}"));
+        return Err(format!("the size must be greater than 0, {example}"));
     }
     Ok(Box::new(WalBounded { most }))
 }
@@ -42,7 +41,7 @@ impl WalBounded {
         let name = node(host);
         let most = show_size(self.most);
         let text = format!(
-            "the log files of {name} take {bytes} bytes, {over} more than the {most} that they may"
+            "the log files of {name} take {bytes} bytes, {over} more than the limit of {most}"
         );
         Err(Finding::at(host, text))
     }
@@ -66,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_size_is_given_with_its_unit() {
+    fn argument_must_be_a_positive_size_with_unit() {
         assert!(make(Some("2MB")).is_ok());
         assert!(make(None).err().expect("refused").contains("wal_bounded(2MB)"));
         assert!(make(Some("2000")).err().expect("refused").contains("no unit"));
@@ -74,13 +73,13 @@ mod tests {
     }
 
     #[test]
-    fn a_log_may_fill_its_bound_and_no_more() {
+    fn log_may_reach_but_not_exceed_limit() {
         let check = WalBounded { most: Size(2_000_000) };
         check.looks(1, 2_000_000).unwrap();
         let finding = check.looks(1, 2_000_096).unwrap_err();
         assert_eq!(
             finding.text,
-            "the log files of n2 take 2000096 bytes, 96 more than the 2MB that they may"
+            "the log files of n2 take 2000096 bytes, 96 more than the limit of 2MB"
         );
     }
 }

@@ -1,8 +1,8 @@
-//! Should be seen now and then: a command came a second time, and its client's session answered it
-//! instead of doing it again. Without that, a sweep has not tested that commands take effect once.
+//! Coverage check: a duplicate command was answered from its client's session instead of being
+//! executed again. A sweep without this has not tested exactly-once semantics.
 //!
-//! Each node that meets the repetition in its log counts. What follows the blackout does not count;
-//! that nothing is done twice is the business of `exactly_once`.
+//! Each node that finds the duplicate in its log counts. Events after the final fault do not count.
+//! `exactly_once` checks that no command is executed twice.
 
 use seed::check::Fact;
 use seed::registry::CheckWord;
@@ -12,7 +12,7 @@ use crate::common::counter::seen;
 use crate::common::word::sometimes;
 
 pub const WORD: CheckWord =
-    sometimes("a client's command came again and was answered from its session", |a| {
+    sometimes("a client's duplicate command was answered from its session", |a| {
         seen::<StoreEvent>(a, sees)
     });
 
@@ -26,7 +26,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn a_repetition_counts_and_the_first_time_does_not() {
+    fn duplicate_counts_but_first_execution_does_not() {
         let done = StoreEvent::Done { session: 7, op: 1, index: 20 };
         let again = StoreEvent::Repeated { session: 7, op: 1, index: 24 };
         assert_eq!(count(sees, &[(0, &done), (1, &done)]), 0);

@@ -1,12 +1,14 @@
-//! Each operation of a client's session takes effect once: at one log index, whichever node, in
-//! whichever boot, says that it did it. Nodes that replay their log say so again, with the same
-//! index; another index means that a repetition was done instead of being answered.
+//! Checks that each operation of a client session takes effect exactly once, at the same log index
+//! on every node and in every boot. A node that replays its log reports the operation again with
+//! the same index. A different index means that a duplicate was executed instead of being answered
+//! from the session.
 //!
-//! Of each session the last operations are remembered with their index. Those before them are
-//! remembered together: they were done up to a known index, and one of them that is done after that
-//! index was done again, or out of the session's order. Left out: an operation older than what is
-//! remembered that was done twice before that index; effects without a session. Source: Ongaro's
-//! thesis, section 6.3.
+//! Each session's most recent operations are tracked individually, with their index. For older ones
+//! only the highest index is kept. If one of them is applied after that index, it was repeated or
+//! is out of session order.
+//!
+//! Not detected: an older operation that was applied twice before that index, and effects without a
+//! session. Source: Ongaro's thesis, section 6.3.
 
 use std::collections::BTreeMap;
 
@@ -19,26 +21,27 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "each operation of a client's session takes effect at one log index, on all nodes and across \
-     restarts",
+    "each operation of a client session takes effect at exactly one log index, on all nodes and \
+     across restarts",
     plain::<ExactlyOnce>,
 );
 
-/// So many operations of a session are remembered one by one.
+/// The number of recent operations per session that are tracked individually.
 const REMEMBERED: usize = 64;
 
-/// Where an operation was done first, and by whom.
+/// The log index at which an operation was applied, and the host that applied it.
 #[derive(Clone, Copy)]
 struct Done {
     index: u64,
     host: usize,
 }
 
-/// What a session has done.
+/// The operations that one session has applied.
 #[derive(Default)]
 struct Session {
     last: BTreeMap<u64, Done>,
-    /// Operations before `last`: the greatest of them, and an index after which none was done.
+    /// A summary of the operations older than `recent`: the highest operation number and the
+    /// highest log index.
     before: Option<(u64, u64)>,
     /// How many distinct operations took effect.
     applied: u64,
@@ -52,7 +55,7 @@ impl Session {
             return if index == done.index {
                 Ok(())
             } else {
-                Err(format!("which {who} had done at index {index}"))
+                Err(format!("which {who} had already applied at index {index}"))
             };
         }
         if let Some((oldest, index)) = self.before
@@ -61,13 +64,16 @@ impl Session {
             return if done.index <= index {
                 Ok(())
             } else {
-                Err(format!("though the session's operations up to {oldest} were done by {index}"))
+                Err(format!(
+                    "although the session's operations up to {oldest} were applied by index \
+                     {index}"
+                ))
             };
         }
         self.last.insert(op, done);
         self.applied += 1;
         if self.last.len() > REMEMBERED {
-            let (op, done) = self.last.pop_first().expect("more than none");
+            let (op, done) = self.last.pop_first().expect("the map is not empty");
             let index = self.before.map_or(done.index, |(_, index)| index.max(done.index));
             self.before = Some((op, index));
         }
@@ -86,7 +92,8 @@ impl ExactlyOnce {
         judged.map_err(|why| {
             let who = node(done.host);
             let index = done.index;
-            let text = format!("{who} did op {op} of session {session} at index {index}, {why}");
+            let text =
+                format!("{who} applied op {op} of session {session} at index {index}, {why}");
             Finding::at(done.host, text)
         })
     }
@@ -118,7 +125,7 @@ impl Check for ExactlyOnce {
 mod tests {
     use super::*;
 
-    /// Facts: (host, session, op, index).
+    /// Runs the check on events given as (host, session, op, index).
     fn judge(facts: &[(usize, u64, u64, u64)]) -> Result<(), Finding> {
         let mut check = ExactlyOnce::default();
         facts.iter().try_for_each(|(host, session, op, index)| {
@@ -127,27 +134,27 @@ mod tests {
     }
 
     #[test]
-    fn all_nodes_do_it_and_replays_repeat_it() {
+    fn same_index_on_all_nodes_and_in_replays_passes() {
         judge(&[(0, 7, 1, 20), (1, 7, 1, 20), (0, 7, 2, 22), (0, 7, 1, 20), (2, 9, 1, 21)])
             .unwrap();
     }
 
     #[test]
-    fn another_index_is_found() {
+    fn different_index_fails() {
         let finding = judge(&[(0, 7, 1, 20), (1, 7, 1, 31)]).unwrap_err();
         assert_eq!(
             finding.text,
-            "n2 did op 1 of session 7 at index 31, which n1 had done at index 20"
+            "n2 applied op 1 of session 7 at index 31, which n1 had already applied at index 20"
         );
         assert!(judge(&[(0, 7, 1, 20), (0, 7, 2, 21), (0, 7, 1, 22)]).is_err());
     }
 
     #[test]
-    fn what_is_long_ago_may_be_replayed_and_not_repeated() {
+    fn old_operation_may_be_replayed_but_not_repeated() {
         let ops: Vec<(usize, u64, u64, u64)> = (1..=200).map(|op| (0, 7, op, 10 * op)).collect();
         judge(&[&ops[..], &ops[..]].concat()).expect("a replay from the beginning");
         let finding = judge(&[&ops[..], &[(3, 7, 2, 2_001)]].concat()).unwrap_err();
-        assert!(finding.text.ends_with("up to 136 were done by 1360"), "{finding:?}");
+        assert!(finding.text.ends_with("up to 136 were applied by index 1360"), "{finding:?}");
         let mut check = ExactlyOnce::default();
         for (host, session, op, index) in ops {
             check.does(session, op, Done { index, host }).unwrap();

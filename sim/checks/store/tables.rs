@@ -1,12 +1,13 @@
-//! Measures: what the store does with values beside its log. How much a table that lives on disk wrote
-//! and how large its files grew, how large all files of a node grew together, how many commands its
-//! batches had, and how many bytes of values went into each byte of log.
+//! Metrics of the store's table, batches and value encoding: the bytes written to an on-disk table
+//! and its peak size, the peak size of all files of a node, the commands per batch, and the bytes
+//! of values per byte of log.
 //!
-//! Sizes of files are looked at when a log segment begins, when a snapshot is durable (while the one
-//! before is still there) and at the end; between two looks they can be larger. The ratio counts a
-//! value once for each node that encoded it, so a command that was proposed twice counts twice, as it
-//! does in the log. It has no sense, and is absent, where values lie in the log as they came; so are
-//! sizes of tables where there are none on disk. Left out: values that no node encoded.
+//! File sizes are sampled when a log segment is created, when a snapshot becomes durable (while the
+//! previous one still exists), and at the end. They can be larger between samples. `log_ratio`
+//! counts a value once for each node that encoded it, so a command that was proposed twice counts
+//! twice, as it does in the log. Values that no node encoded are not counted, and the ratio is
+//! absent if values are logged without encoding. Table sizes are absent if there is no table on
+//! disk.
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
@@ -16,31 +17,30 @@ use store::event::StoreEvent;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures what the store keeps beside its log, of the node with most: table_written_bytes and \
-     table_bytes_max, bytes written to the table's files and their size; disk_used_max, bytes of \
-     all files of a node; and of all nodes batch_mean, commands of a batch, and batches_given_up, \
-     those not applied in time; for encoded values log_ratio, their bytes per byte of log, and \
-     write_amplification, bytes written to log, table and snapshots per byte of them; \
-     written_bytes, the sum of these layers; applied_after_close, nodes that applied a command \
-     after they had closed their table",
+    "measures the store's table and batches: table_written_bytes, table_bytes_max, disk_used_max \
+     (all files) and written_bytes (log, table and snapshots), each as the maximum over all \
+     nodes; batch_mean (commands per batch) and batches_given_up (not applied in time); for \
+     encoded values, log_ratio (value bytes per log byte) and write_amplification (bytes written \
+     per value byte); applied_after_close (nodes that applied a command after closing their \
+     table)",
     plain::<Tables>,
 );
 
-/// Where nodes keep their table.
+/// The directory of a node's table files.
 const TABLE: &str = "table/";
 
 #[derive(Default)]
 struct Tables {
-    /// The most bytes of one node's table.
+    /// The peak size of one node's table.
     table: u64,
-    /// The most bytes of all files of one node.
+    /// The peak size of all files of one node.
     disk: u64,
     batches: u64,
     commands: u64,
     given_up: u64,
-    /// Bytes of values that were encoded.
+    /// The size of the encoded values before encoding.
     raw: u64,
-    /// Boots of nodes in which something was applied to a closed table.
+    /// The number of boots in which a command was applied to a closed table.
     after_close: u64,
 }
 
@@ -67,8 +67,8 @@ impl Tables {
         }
     }
 
-    /// All measures, given the bytes that were written to the table, to the log, and to both and
-    /// snapshots, each by the node that wrote most.
+    /// Returns the metrics. The arguments are the bytes written to the table, to the log, and to
+    /// the table, log and snapshots together, each as the maximum over all nodes.
     fn all(&self, table_written: u64, log_written: u64, written: u64) -> Vec<Measure> {
         let one = |name, value, unit| Measure { name, value, unit };
         let mut out = Vec::new();
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_and_encoded_bytes_are_means_and_ratios() {
+    fn batch_mean_and_byte_ratios_are_computed() {
         let mut check = Tables::default();
         check.note(&StoreEvent::Batched { commands: 4, bytes: 9 });
         check.note(&StoreEvent::Batched { commands: 5, bytes: 9 });
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_there_was_not_is_absent() {
+    fn metrics_without_data_are_absent() {
         let all = Tables::default().all(0, 900, 900);
         let names: Vec<&str> = all.iter().map(|m| m.name).collect();
         assert_eq!(names, ["disk_used_max", "applied_after_close", "written_bytes"]);

@@ -1,21 +1,21 @@
-//! No read finds less than what was known before it was asked for: a version of the key that was
-//! acknowledged, or that another read had found. Versions of a key rise with each write, so an older
-//! version is a stale read; and a key that was put and is missing was lost, unless a delete may have
-//! come after.
+//! Checks that no read is stale. A read must return at least the newest version of the key that was
+//! acknowledged, or returned by another read, before the read began. A key's version increases with
+//! each write, so an older version is a stale read. A written key that is missing was lost, unless
+//! a delete may have followed.
 //!
-//! A delete may have come after if it was acknowledged with a later version, is under way, or has
-//! an outcome that nobody knows. A read that found a known version gone proves that such a delete
-//! took effect: reads that are asked for later may not find that version or an older one. Writes
-//! without an acknowledgement raise nothing until a read finds them. Ranges are judged key by key,
-//! for what they say of each.
+//! A delete may have followed if it was acknowledged with a later version, is in flight, or has an
+//! unknown outcome. A read that finds a known version missing proves that such a delete took
+//! effect, so later reads must not return that version or an older one. An unacknowledged write
+//! does not constrain reads until a read returns it. Range reads are checked key by key.
 //!
-//! Left out: whether a value belongs to its version, the order of reads that overlap, two keys of
-//! one range that never stood side by side. A delete without known outcome excuses a missing key for
-//! good. Where clients have sessions it can come no more once the same client's next command is
-//! acknowledged, but the check knows of clients, not of sessions. Source: Herlihy and Wing,
-//! Linearizability (1990), of which this is the part that a register with versions makes cheap.
+//! Not checked: whether a value matches its version, the order of concurrent reads, and whether the
+//! keys of a range read ever existed together. A delete with an unknown outcome excuses a missing
+//! key permanently. With sessions, such a delete can no longer take effect once the client's next
+//! command is acknowledged, but this check does not track sessions. Source: Herlihy and Wing,
+//! Linearizability (1990). This is the part of it that is cheap to check for a versioned register.
 //!
-//! Clients that talk to programs know no versions; their history is checked for linearizability.
+//! Clients of unmodified programs have no versions, so their history is checked for linearizability
+//! instead.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -29,48 +29,49 @@ use crate::common::word::always;
 use crate::generic::client::history::{ByClient, Level};
 
 pub const WORD: CheckWord = always(
-    "no read finds less than what was acknowledged, or found by another read, before it was asked \
-     for",
+    "no read returns an older version than one that was acknowledged, or returned by another \
+     read, before it began",
     |argument| ByClient::<ReadFresh>::make(argument, Level::Linearizable),
 );
 
-/// An operation: (client's host, its number).
+/// An operation's id: (client host, operation number).
 type Op = (usize, u64);
 
-/// How a version came to be known.
+/// How a version became known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Known {
     Written,
     Deleted,
     Found,
-    /// A read found nothing, after the version had been known.
+    /// A read found the key missing after this version was known.
     Gone,
 }
 
-/// The least that a read may find, from a moment on.
+/// A lower bound on the version that reads of a key may return.
 #[derive(Clone, Copy, Debug)]
 struct Floor {
-    /// Reads that began at this moment or later are bound by it.
+    /// The bound applies to reads that began at or after this logical time.
     since: u64,
     version: u64,
     known: Known,
 }
 
 impl Floor {
-    /// Floors compare by version, and by whether that version may still be found.
+    /// Returns the sort key of the bound: its version, then whether that version was deleted.
     fn height(&self) -> (u64, bool) {
         (self.version, matches!(self.known, Known::Deleted | Known::Gone))
     }
 }
 
-/// What is known of a key.
+/// The known versions and deletes of one key.
 #[derive(Default)]
 struct Key {
-    /// Rising in moment and height; the last holds now, the others for reads under way.
+    /// Lower bounds, ascending by time and rank. The last is current; the others apply to reads in
+    /// flight.
     floors: VecDeque<Floor>,
-    /// The greatest version of an acknowledged delete.
+    /// The highest version of an acknowledged delete.
     deleted: u64,
-    /// Deletes that are under way or without known outcome.
+    /// The number of deletes that are in flight or have an unknown outcome.
     may_delete: u64,
 }
 
@@ -85,23 +86,23 @@ impl Key {
         }
     }
 
-    /// What binds a read that began then.
+    /// Returns the lower bound for a read that began at logical time `began`.
     fn floor(&self, began: u64) -> Option<&Floor> {
         self.floors.iter().rev().find(|f| f.since <= began)
     }
 }
 
-/// What was promised and found, key by key.
+/// The state of each key, and the operations in flight.
 #[derive(Default)]
 struct ReadFresh {
     reads_checked: u64,
     keys: BTreeMap<String, Key>,
-    /// Writes under way: their keys, and whether they delete.
+    /// The key of each write in flight, and whether the write is a delete.
     writes: BTreeMap<Op, (String, bool)>,
-    /// Reads under way, by operation and by the moment at which they began.
+    /// Reads in flight and their start times. `began` holds the same reads, sorted by start time.
     reads: BTreeMap<Op, u64>,
     began: BTreeSet<(u64, Op)>,
-    /// Counts what becomes known.
+    /// A logical clock that advances whenever a version is observed.
     moment: u64,
 }
 
@@ -122,7 +123,7 @@ impl ReadFresh {
         }
         let Some((name, deletes)) = self.writes.remove(&op) else { return };
         let known = if deletes { Known::Deleted } else { Known::Written };
-        let key = self.keys.get_mut(&name).expect("known since it was asked for");
+        let key = self.keys.get_mut(&name).expect("the key was inserted when the write began");
         match end {
             OpEnd::Ok if version > 0 => {
                 if deletes {
@@ -150,7 +151,8 @@ impl ReadFresh {
         self.keys.get_mut(name).expect("inserted above")
     }
 
-    /// A read found a version, or nothing. The error says what is wrong with that.
+    /// Checks the version that a read returned (`None` if the key was missing). The error describes
+    /// the violation.
     fn finds(&mut self, op: Op, name: &str, found: Option<u64>) -> Result<(), String> {
         let Some(began) = self.reads.get(&op) else { return Ok(()) };
         let key = self.keys.get(name);
@@ -175,14 +177,14 @@ impl ReadFresh {
                 Known::Written => "acknowledged",
                 Known::Deleted => "acknowledged as deleted",
                 Known::Found => "found by a read",
-                Known::Gone => "known to a read that found it gone",
+                Known::Gone => "seen as deleted by a read",
             };
             let version = floor.version;
-            format!("found {what}, though version {version} had been {how} before it was asked for")
+            format!("found {what}, though version {version} had been {how} before the read began")
         })
     }
 
-    /// Clients ask no more and are told no more.
+    /// Forgets the reads in flight, which will not complete after the load phase.
     fn load_ends(&mut self) {
         self.reads.clear();
         self.began.clear();
@@ -240,7 +242,7 @@ mod tests {
         check.learns(op, end, version);
     }
 
-    /// Key `k` acknowledged as version 5; then a read is asked for.
+    /// Returns a check in which key `k` was acknowledged at version 5 before a read began.
     fn ledger() -> ReadFresh {
         let mut check = ReadFresh::default();
         write(&mut check, (8, 1), 5);
@@ -249,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_before_or_more_may_be_found() {
+    fn acknowledged_or_newer_version_passes() {
         for version in [5, 6, 90] {
             ledger().finds(READ, "k", Some(version)).unwrap();
         }
@@ -257,18 +259,18 @@ mod tests {
     }
 
     #[test]
-    fn less_is_a_violation() {
+    fn older_version_or_missing_key_fails() {
         let text = ledger().finds(READ, "k", Some(4)).unwrap_err();
         assert_eq!(
             text,
-            "found version 4, though version 5 had been acknowledged before it was asked for"
+            "found version 4, though version 5 had been acknowledged before the read began"
         );
         let text = ledger().finds(READ, "k", None).unwrap_err();
         assert!(text.starts_with("found nothing, though version 5"), "{text}");
     }
 
     #[test]
-    fn what_is_acknowledged_while_the_read_is_under_way_does_not_bind_it() {
+    fn concurrent_write_does_not_constrain_read() {
         let mut check = ledger();
         for version in 6..200 {
             write(&mut check, (8, version), version);
@@ -280,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn floors_that_bind_nobody_are_forgotten() {
+    fn obsolete_bounds_are_dropped() {
         let mut check = ReadFresh::default();
         for version in 1..100 {
             write(&mut check, (8, version), version);
@@ -297,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_may_be_missing_if_a_delete_may_have_come_after() {
+    fn key_may_be_missing_after_possible_delete() {
         let mut under_way = ledger();
         under_way.asks_to_write((8, 2), "k", true);
         under_way.finds(READ, "k", None).unwrap();
@@ -316,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_stays_so_until_a_later_write() {
+    fn deleted_key_stays_deleted_until_later_write() {
         let mut check = ReadFresh::default();
         write(&mut check, (8, 1), 5);
         delete(&mut check, (8, 2), OpEnd::Ok, 7);
@@ -327,41 +329,43 @@ mod tests {
     }
 
     #[test]
-    fn a_write_of_unknown_outcome_binds_reads_once_a_read_has_found_it() {
+    fn write_with_unknown_outcome_constrains_reads_once_observed() {
         let mut check = ledger();
         check.asks_to_write((8, 2), "k", false);
         check.learns((8, 2), OpEnd::Unknown, 0);
         check.finds(READ, "k", Some(6)).unwrap();
-        check.finds(READ, "k", Some(5)).expect("a read under way may have looked before");
+        check.finds(READ, "k", Some(5)).expect("a concurrent read may have executed earlier");
         check.asks_to_read((7, 1));
         assert!(check.finds((7, 1), "k", Some(5)).unwrap_err().contains("found by a read"));
     }
 
     #[test]
-    fn what_a_read_found_gone_does_not_come_back() {
+    fn version_seen_as_deleted_must_not_reappear() {
         let mut check = ledger();
         delete(&mut check, (8, 2), OpEnd::Unknown, 0);
         check.finds(READ, "k", None).unwrap();
-        check.finds(READ, "k", Some(5)).expect("a read under way may have looked before");
+        check.finds(READ, "k", Some(5)).expect("a concurrent read may have executed earlier");
         check.asks_to_read((7, 1));
-        check.finds((7, 1), "k", None).expect("it is still gone");
+        check.finds((7, 1), "k", None).expect("the key is still deleted");
         check.finds((7, 1), "k", Some(6)).expect("a later write");
         let text = check.finds((7, 1), "k", Some(5)).unwrap_err();
-        assert!(text.contains("version 5 had been known to a read that found it gone"), "{text}");
+        assert!(text.contains("version 5 had been seen as deleted by a read"), "{text}");
     }
 
     #[test]
-    fn what_is_found_gone_counts_from_what_the_read_knew() {
+    fn missing_key_rules_out_only_versions_known_when_the_read_began() {
         let mut check = ledger();
         write(&mut check, (8, 2), 7);
         delete(&mut check, (8, 3), OpEnd::Unknown, 0);
-        check.finds(READ, "k", None).expect("perhaps the delete came between 5 and 7");
+        check
+            .finds(READ, "k", None)
+            .expect("the delete may have happened between versions 5 and 7");
         check.asks_to_read((7, 1));
         check.finds((7, 1), "k", Some(7)).unwrap();
     }
 
     #[test]
-    fn after_the_load_nothing_is_under_way() {
+    fn pending_reads_are_dropped_when_load_ends() {
         let mut check = ledger();
         check.load_ends();
         check.finds(READ, "k", Some(1)).unwrap();

@@ -1,10 +1,12 @@
-//! Measures: what a write costs each layer of a node's storage, in bytes written over all boots, by
-//! the kernel's count of what reached the page cache and not by the node's word.
+//! Metrics of the bytes written to each storage layer of a node, over all its boots. They use the
+//! simulator's count of bytes that reached the page cache, not figures that the node reports.
 //!
-//! The log is written once per entry, besides copies of hard states; snapshots are written again
-//! and again, those that came from a peer included. `disk_write_factor` is all of that for each byte
-//! of the log: 1.0 is a node that took no snapshot. Left out: amplification over what clients asked
-//! to store, since no fact tells how large a value is; what the device below writes.
+//! The log is written once per entry, plus copies of the hard state. Snapshots, including those
+//! received from a peer, are written repeatedly. `disk_write_factor` is the sum of both divided by
+//! the log bytes, so it is 1.0 for a node that took no snapshot.
+//!
+//! Not measured: amplification relative to the clients' data (no event carries the size of a
+//! value), and what the device itself writes.
 
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
 use seed::registry::CheckWord;
@@ -12,16 +14,16 @@ use seed::registry::CheckWord;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures bytes written per layer, each for the node that has most: wal_written_bytes, to log \
-     files; snapshot_written_bytes, to snapshots; disk_write_factor, bytes written to both for \
-     each byte written to the log",
+    "measures bytes written per storage layer, as the maximum over all nodes: wal_written_bytes \
+     (log files), snapshot_written_bytes (snapshots), disk_write_factor (both, divided by the \
+     log bytes)",
     plain::<Layers>,
 );
 
 #[derive(Default)]
 struct Layers;
 
-/// What one node has written.
+/// The bytes that one node has written.
 #[derive(Clone, Copy)]
 struct Written {
     wal: u64,
@@ -29,7 +31,7 @@ struct Written {
 }
 
 impl Written {
-    /// Bytes in thousandths for each byte of the log.
+    /// Returns the total bytes written per byte of log, in thousandths.
     fn factor(self) -> Option<u64> {
         let all = u128::from(self.wal) + u128::from(self.snapshot);
         let thousandths = (all * 1000).checked_div(u128::from(self.wal))?;
@@ -70,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_greatest_node_counts_for_each_measure() {
+    fn each_metric_is_the_maximum_over_nodes() {
         let nodes = [Written { wal: 4_000, snapshot: 0 }, Written { wal: 2_000, snapshot: 3_000 }];
         let values: Vec<u64> = all(&nodes).iter().map(|m| m.value).collect();
         assert_eq!(values, [4_000, 3_000, 2_500]);
@@ -78,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_wrote_no_log_has_no_factor() {
+    fn node_without_log_has_no_factor() {
         assert_eq!(all(&[Written { wal: 0, snapshot: 9 }]).len(), 2);
     }
 }

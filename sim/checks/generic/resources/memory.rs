@@ -1,10 +1,9 @@
-//! Measures: what the processes of the nodes hold in memory, and how long their threads stand still
-//! while it is collected.
+//! Metrics of the nodes' memory use and garbage collection pauses.
 //!
-//! A process holds what its node has claimed, what was dropped and not collected, and what its runtime
-//! needs; the node that held most counts. Collections of the young generation add to the time that
-//! nodes stood still and are not counted: `collections` are full ones. What a node does not state is
-//! not there; real memory is larger by fragmentation and by all that is small.
+//! A process's memory is its node's live allocations, uncollected garbage and runtime overhead. The
+//! maximum over all nodes is reported. Young-generation collections add to the pause time, but
+//! `collections` counts only full ones. Only allocations that a node declares are tracked, so real
+//! memory use is higher because of fragmentation and small allocations.
 
 use seed::Time;
 use seed::check::{Check, Fact, Finding, Measure, Unit, View};
@@ -14,11 +13,10 @@ use seed::registry::CheckWord;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures memory: heap_max and heap_end, what the process that held most held at most and at \
-     the end; gc_pause_max and gc_pause_total, how long collections stopped the threads of their \
-     nodes; collections, the full ones; oom_kills, processes ended over their memory; \
-     allocated_bytes, of the node that allocated most; client_heap_max, what a client's process held at \
-     most, where its load says so",
+    "measures memory: heap_max and heap_end (peak and final use of the largest node process), \
+     gc_pause_max and gc_pause_total (garbage collection pauses), collections (full \
+     collections), oom_kills (out-of-memory kills), allocated_bytes (maximum per node), \
+     client_heap_max (peak use of a client process, if its workload reports it)",
     plain::<Memory>,
 );
 

@@ -1,6 +1,6 @@
-//! Should be seen now and then: a power loss took bytes that were not synced. Without that, a sweep
-//! has not tested what a disk may forget. Judged by the kernel's truth about the disk, not by what
-//! a node notices at its next boot; the blackout at the end of the run does not count.
+//! Coverage check: a power loss discarded bytes that were not fsynced. A sweep without this has not
+//! tested the loss of unsynced data. The check uses the simulator's disk state, not what a node
+//! detects at its next boot. The final power loss does not count.
 
 use seed::check::Fact;
 use seed::event::KernelEvent;
@@ -9,8 +9,9 @@ use seed::registry::CheckWord;
 use crate::common::counter::seen;
 use crate::common::word::sometimes;
 
-pub const WORD: CheckWord =
-    sometimes("a power loss took bytes that were not synced", |a| seen::<KernelEvent>(a, sees));
+pub const WORD: CheckWord = sometimes("a power loss discarded bytes that were not fsynced", |a| {
+    seen::<KernelEvent>(a, sees)
+});
 
 fn sees(fact: &Fact<'_>) -> bool {
     matches!(fact.get(), Some(KernelEvent::PowerLost { lost: 1.., .. }))
@@ -22,7 +23,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn only_bytes_that_are_gone_count() {
+    fn only_power_loss_that_discards_bytes_counts() {
         let of = |lost| KernelEvent::PowerLost { unsynced: 9, lost, names: 0 };
         let kept = of(0);
         let lost = of(1);
