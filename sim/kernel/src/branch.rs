@@ -1,6 +1,7 @@
-//! Searching from where a rare state was reached: a seed's run up to that instant, and other draws from
-//! there on, many times (`sweep --branch-at`). What a branch is says `seed::branch`.
-//! Left out: choosing among instants; the first time that the state is reached is taken.
+//! Explores from a rare state (`sweep --branch-at`). Each branch replays a seed up to the instant
+//! at which it reached the state, and continues with different randomness. See `seed::branch`.
+//!
+//! Not supported: choosing the instant. Branches start where the state is first reached.
 
 use std::sync::Arc;
 
@@ -11,8 +12,8 @@ use seed::registry::Registry;
 use seed::run::{Options, examine};
 use seed::scenario::Scenario;
 
-/// Runs a seed, and where it reaches the `sometimes` of `Options::explore` also as many branches from right
-/// after it. A seed that fails by itself needs none.
+/// Runs a seed. If it reaches the `sometimes` check named in `Options::explore`, also runs the
+/// requested number of branches from just after that instant. A seed that fails is not branched.
 pub fn explore(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
@@ -22,7 +23,7 @@ pub fn explore(
     Ok((root.outcome, branches.into_iter().map(|(branch, run)| (branch, run.outcome)).collect()))
 }
 
-/// Like [`explore`], with the evidence of each run.
+/// Like [`explore`], but also returns the evidence of each run.
 pub fn explore_examined(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,

@@ -1,8 +1,8 @@
 //! Finds the instant after which a failing seed was bound to fail.
 //!
-//! [`find`] does so for a run that has failed. It is built on [`search`], which reruns the seed with other
-//! random draws after each instant of a ladder, and on [`knee`], which picks the interval in which the share
-//! of failures climbs.
+//! [`find`] is the entry point. It calls [`search`], which reruns the seed with fresh randomness
+//! from each of a series of instants (the *ladder*). [`knee`] then picks the interval in which the
+//! fraction of failing runs rises.
 
 mod find;
 mod ladder;

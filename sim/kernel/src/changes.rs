@@ -1,5 +1,6 @@
-//! What changes a run besides its seed. Reports print the changes in the commands that reproduce a run, and
-//! worker processes receive them as arguments, so they can be turned back into text.
+//! The command-line options, besides the seed, that change a run. They can be converted back to
+//! text, because reports print them in reproduction commands and worker processes receive them as
+//! arguments.
 
 use std::path::PathBuf;
 
@@ -10,7 +11,7 @@ use seed::plan::Expect;
 
 use crate::error::Error;
 
-/// What changes a run besides its seed.
+/// The command-line options, besides the seed, that change a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Changes {
@@ -22,22 +23,25 @@ pub struct Changes {
     pub faults_only: bool,
     /// Injected bugs (`--plant`).
     pub plants: Vec<String>,
-    /// Checks to leave out.
+    /// Checks to disable (`--mute`).
     pub mute: Vec<String>,
     /// Selects another interleaving of the same tasks.
     pub interleaving: u64,
-    /// Where the run leaves its seed's random streams.
+    /// The instant from which the run uses fresh randomness, and the branch number (`--branch`).
     pub branch: Option<Branch>,
 }
 
 impl Changes {
-    /// Only these settings.
+    /// Creates changes that consist only of these `--set` values.
     pub fn of_sets(sets: Vec<(String, String)>) -> Changes {
         Changes { sets, ..Changes::default() }
     }
 
-    /// Adds what the plan was recorded under to what was typed, which takes precedence. This has to happen before
-    /// the scenario is loaded; a plan that cannot be read is reported after that, when it is parsed in full.
+    /// Adds the injected bugs, muted checks, settings and interleaving that the plan was recorded
+    /// with. Values from the command line take precedence.
+    ///
+    /// Call this before loading the scenario. An unreadable plan is ignored here, and reported
+    /// later when it is parsed in full.
     pub fn apply_plan(&mut self) {
         // A pipe can be read only once.
         let Some(path) = self.plan.as_ref().filter(|path| path.is_file() && !self.faults_only)
@@ -62,7 +66,8 @@ impl Changes {
         }
     }
 
-    /// Refuses a plan from a pipe whose injected bugs or settings [`Changes::apply_plan`] could not apply.
+    /// Rejects a plan from a pipe whose injected bugs or settings [`Changes::apply_plan`] could not
+    /// apply.
     pub(crate) fn check_plan_applied(&self, expect: &Expect) -> Result<(), Error> {
         let is_set = |set: &String| {
             split_setting(set)
@@ -74,17 +79,17 @@ impl Changes {
             return Ok(());
         }
         Err(Error::usage(
-            "--plan: a plan with injected bugs or settings has to be a regular file; save it to one, or pass \
-             --faults-only",
+            "--plan: a plan with injected bugs or settings must be a regular file; save it to a \
+             file, or pass --faults-only",
         ))
     }
 
-    /// As they are typed, with a leading space before each.
+    /// Formats the changes as shell-quoted arguments, each preceded by a space.
     pub fn typed(&self) -> String {
         self.arguments().iter().map(|a| format!(" {}", quoted(a))).collect()
     }
 
-    /// As a child process receives them.
+    /// Returns the changes as arguments for a child process.
     pub fn arguments(&self) -> Vec<String> {
         let mut out = Vec::new();
         let mut add = |name: &str, value: String| out.extend([name.to_string(), value]);
@@ -111,13 +116,15 @@ impl Changes {
     }
 }
 
-/// Parses `KEY=VALUE` as the user types it.
+/// Parses the `KEY=VALUE` argument of `--set`.
 pub fn parse_setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => {
             Ok((key.trim().to_string(), value.trim().to_string()))
         }
-        _ => Err(format!("`{text}` is not KEY=VALUE; names go before `--set`")),
+        _ => Err(format!(
+            "expected KEY=VALUE, found `{text}`; if it is a name, put it before `--set`"
+        )),
     }
 }
 
@@ -131,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_printed_can_be_pasted() {
+    fn printed_arguments_are_shell_quoted() {
         let changes = Changes {
             sets: vec![("election_timeout".into(), "1 s..2 s".into())],
             plants: vec!["vote_before_fsync".into()],

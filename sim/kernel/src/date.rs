@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use host::Wall;
 
-/// The date of `SOURCE_DATE_EPOCH`, or else the current date, as `YYYY-MM-DD`.
+/// Returns the date of `SOURCE_DATE_EPOCH` if it is set, or else the current date, as `YYYY-MM-DD`.
 pub fn today() -> Result<String, String> {
     let seconds = match std::env::var("SOURCE_DATE_EPOCH") {
         Ok(text) => text.parse().map_err(|_| {

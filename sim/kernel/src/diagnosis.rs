@@ -1,5 +1,5 @@
-//! When a read after the final fault shows a failure, finds out whether that fault or an earlier step lost the
-//! data. The seed is replayed without the final fault, which changes nothing before it.
+//! Determines whether data that is missing after the final fault was lost by that fault or earlier.
+//! The seed is replayed without the final fault, which leaves the run unchanged up to that point.
 
 use std::sync::Arc;
 
@@ -25,11 +25,11 @@ pub struct Diagnosis {
     pub violation: Option<Violation>,
 }
 
-/// Runs a seed. The caller provides it, and so can show progress.
+/// A function that runs a seed. The caller supplies it so that it can show progress.
 pub type Examine<'a> = &'a dyn Fn(&Arc<Scenario>, &Options) -> Result<Examined, Error>;
 
-/// Diagnoses `run`, a run of the scenario `asked` with these `changes`. `None`, without a replay, unless a
-/// read after a final fault shows its failure.
+/// Replays `run`, a run of `scenario_name` with `changes`, without its final fault. Returns `None`
+/// without replaying unless the failure was detected by a read after a final power loss or crash.
 pub fn diagnose(
     session: &Session,
     asked: &str,

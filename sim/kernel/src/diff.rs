@@ -1,8 +1,10 @@
-//! Finds where two runs diverge. Each is a seed to run, or the entries of a [trace file](crate::trace_file).
+//! Finds where two runs diverge. Each run is given as a seed, or as the entries of a [trace
+//! file](crate::trace_file).
 //!
-//! The checkpoints of two digests locate the first difference, and both seeds are then run again to record
-//! the entries around it. Hosts are matched by name. Not supported: recognising that a host does the same in
-//! both runs, only later.
+//! The checkpoints of the two digests locate the first difference, and both seeds are then run
+//! again to record the entries around it. Hosts are matched by name.
+//!
+//! Not supported: recognising that a host behaves identically in both runs apart from a delay.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -36,7 +38,7 @@ pub struct DiffResult {
 }
 
 impl DiffResult {
-    /// 0 if the runs are the same, else 4.
+    /// Returns 0 if the runs are identical, and 4 otherwise.
     pub fn exit_code(&self) -> i32 {
         if self.parting.is_some() { exit::NONDETERMINISM } else { exit::OK }
     }
@@ -57,14 +59,15 @@ pub fn diff(session: &Session, a: Side, b: Side) -> Result<DiffResult, Error> {
 }
 
 impl Side {
-    /// The outcome of a seed, without entries.
+    /// Runs the seed without recording entries. Returns `None` for a recorded run.
     fn outcome(&self, session: &Session) -> Result<Option<Outcome>, Error> {
         let Side::Seed(scenario, options) = self else { return Ok(None) };
         let options = Options { window: 0..0, ..(**options).clone() };
         run(scenario, session.registry, &options).map(Some).map_err(Error::data)
     }
 
-    /// The entries in `window`, or all that were recorded, and the number of entries in the whole run.
+    /// Returns the entries in `window` (all entries, for a recorded run) and the run's total number
+    /// of entries.
     fn entries(self, session: &Session, window: Range<u64>) -> Result<(Vec<Entry>, u64), Error> {
         match self {
             Side::Seed(scenario, options) => {

@@ -1,4 +1,4 @@
-//! The error of everything that runs seeds: a message and the exit code that it stands for.
+//! The error type of this crate: a message and an exit code.
 
 use std::fmt;
 use std::path::Path;
@@ -25,29 +25,30 @@ impl Error {
         Error { code, text: text.into() }
     }
 
-    /// An argument is wrong.
+    /// An error for an invalid argument.
     pub fn usage(text: impl Into<String>) -> Error {
         Error { code: exit::USAGE, text: text.into() }
     }
 
-    /// An input file is wrong.
+    /// An error for an invalid input file.
     pub fn data(text: impl Into<String>) -> Error {
         Error { code: exit::DATA, text: text.into() }
     }
 
-    /// A run has no outcome: its input is wrong, or the simulator itself failed.
+    /// An error for a run that produced no outcome, because its input is invalid or the simulator
+    /// itself failed.
     pub fn unrun(what: &str, why: String) -> Error {
         let own = why.starts_with(seed::run::PANICKED) || why.starts_with(seed::run::NO_THREAD);
         let code = if own { exit::IO } else { exit::DATA };
         Error { code, text: format!("{what}: {why}") }
     }
 
-    /// A file could not be read or written.
+    /// An error for a file that could not be read or written.
     pub fn io(path: &Path, error: &std::io::Error) -> Error {
         Error { code: exit::IO, text: format!("{}: {error}", path.display()) }
     }
 
-    /// A file could not be read, or is no text.
+    /// An error for an input file that could not be read, or is not valid text.
     pub fn input(path: &Path, error: &std::io::Error) -> Error {
         match error.kind() {
             std::io::ErrorKind::InvalidData => Error::data(format!("{}: {error}", path.display())),
@@ -83,12 +84,12 @@ impl From<LoadError> for Error {
     }
 }
 
-/// Problems as one text, one a line.
+/// Joins problems into one error message, with one problem per line.
 pub fn join(problems: &[Problem]) -> String {
     problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("\nerror: ")
 }
 
-/// The worst of several exit codes: the lowest that is not zero.
+/// Returns the most severe exit code, which is the lowest nonzero one.
 pub fn worst(codes: impl IntoIterator<Item = i32>) -> i32 {
     codes.into_iter().filter(|c| *c != exit::OK).min().unwrap_or(exit::OK)
 }
@@ -98,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_failure_wins() {
+    fn lowest_nonzero_exit_code_is_worst() {
         assert_eq!(worst([0, 5, 2, 8]), 2);
         assert_eq!(worst([0, 0]), 0);
     }

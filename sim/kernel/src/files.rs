@@ -1,4 +1,4 @@
-//! Writing output files: atomically, and only where the user can have meant them to go.
+//! Writes output files atomically, and guards against overwriting unrelated files.
 
 use std::fs;
 use std::io::{BufWriter, Read, Write};
@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use crate::error::Error;
 
-/// Writes a file so that nobody ever sees half of it. What a link stands for is written and not the link,
-/// and what is no file, a device or a pipe, is written to and not replaced.
+/// Writes a file atomically, so that readers never see partial contents. A symlink is followed
+/// rather than replaced. A device or pipe is written to directly.
 pub fn write_atomically(path: &Path, text: &str) -> Result<(), Error> {
     write_atomically_by(path, |file| file.write_all(text.as_bytes()))
 }
 
-/// The same for what is written piece by piece.
+/// Like [`write_atomically`], but `write` streams the contents.
 pub fn write_atomically_by(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> std::io::Result<()>,
@@ -35,8 +35,11 @@ pub fn write_atomically_by(
     })
 }
 
-/// Refuses a place where no file can be written, before the work is done that is to fill it; and a file that
-/// is there and of another kind by its ending and its first bytes, as the profile that was just read.
+/// Checks that `path` can be written, so that the error comes before a long run rather than after
+/// it.
+///
+/// Also rejects an existing file whose extension and first bytes both differ from those of `kind`,
+/// such as the profile that was just read.
 pub fn writable(path: &Path, kind: &str) -> Result<(), Error> {
     let begins = |head: &[u8]| {
         let mut first = vec![0; head.len()];
@@ -48,7 +51,10 @@ pub fn writable(path: &Path, kind: &str) -> Result<(), Error> {
         && path.extension().is_some_and(|own| !own.eq_ignore_ascii_case(kind))
         && !heads.iter().any(|(of, head)| *of == kind && begins(head))
     {
-        let text = format!("{} is there, and is no .{kind} file: name another", path.display());
+        let text = format!(
+            "{} already exists and is not a .{kind} file; choose another output path",
+            path.display()
+        );
         return Err(Error::usage(text));
     }
     let tried = match fs::File::create_new(path) {
@@ -60,7 +66,7 @@ pub fn writable(path: &Path, kind: &str) -> Result<(), Error> {
     tried.map_err(|e| Error::io(path, &e))
 }
 
-/// The path relative to the current directory, if it is below it.
+/// Returns the path relative to the current directory if it is inside it, and unchanged otherwise.
 pub fn relative(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(here).unwrap_or(path).display().to_string()
@@ -71,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_and_devices_stay_what_they_are() {
+    fn symlinks_and_devices_are_not_replaced() {
         let dir = std::env::temp_dir().join(format!("wavetank-write-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let file = dir.join("file");

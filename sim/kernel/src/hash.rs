@@ -1,4 +1,4 @@
-//! Hashes that identify what results depend on: files, scenarios and this executable.
+//! Hashes of the inputs that results depend on: files, scenarios and this executable.
 
 use std::fs::File;
 use std::io::{self, Read};

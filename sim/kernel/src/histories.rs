@@ -1,6 +1,6 @@
-//! Reads histories that were recorded elsewhere, and has the crate `judge` check them. A file from Jepsen,
-//! Maelstrom or porcupine is one history; a JSONL file has one on each line. Files may be gzipped, and the
-//! path `-` is stdin.
+//! Reads externally recorded histories and checks them with the `judge` crate. A file from Jepsen,
+//! Maelstrom or porcupine is one history; a JSONL file has one per line. Files may be gzipped, and
+//! the path `-` is stdin.
 
 mod reading;
 mod source;

@@ -1,4 +1,4 @@
-//! JSON as the project writes it: on one line, with the keys of every object in alphabetical order.
+//! The project's JSON output format: one line, with the keys of every object in alphabetical order.
 
 use serde::Serialize;
 

@@ -1,23 +1,28 @@
-//! Kept plans: what `shrink --keep` left in `faults/plans`, replayed before every sweep of its scenario with
-//! the plants, values and weave that it was kept with.
+//! Saved plans, which `shrink --keep` writes to `faults/plans`. Every sweep first replays the saved
+//! plans of its scenario, with the injected bugs, settings and interleaving that they were saved
+//! with.
 //!
-//! A plan without a plant is a failure that was found: as long as it fails, so does the sweep; once the cause
-//! is mended it `passes`, and is a regression test from then on. A plan with a plant is a regression test of
-//! the net: it must go on failing, and is `caught`.
+//! A plan without an injected bug records a real failure, and fails the sweep for as long as it
+//! reproduces. Once the bug is fixed, the plan `passes` and serves as a regression test. A plan
+//! with an injected bug is a regression test for the checks: it must keep failing, and is then
+//! `caught`.
 //!
-//! The envelope says of what a plan is: the version and build, the sources of nodes and simulator, the
-//! lock file, the values of the scenario. Where nothing of that has changed, a plan that does not fail
-//! is a run that did not come back: `escaped`, or `passes`, and the sweep fails (exit 4). Where
-//! something has, the same faults at the same times may miss by a little what they hit before; the plan
-//! is then tried under other interleavings too. A failure only `passes` if it fails under none of them;
-//! plans that pass share a number of such runs, so that many of them hold no sweep up. A plan with a
-//! plant has `missed` if none brings the plant out. That says nothing against the check, so it fails no
-//! sweep: shrink a seed anew. A plan that names a word or a host that is gone is `unreadable`, with the
-//! reason told.
+//! A plan's *envelope* identifies what it was recorded with: the version, the build, the sources of
+//! the nodes and simulator, the lock file, and the scenario's values.
 //!
-//! A sweep writes nothing here unless it is asked to (`--keep`): then plans that fail as they did are
-//! renewed, with what surrounds them now. Sources are hashed where they lie; where there are none, as in a
-//! project of one's own, the program stands for them.
+//! - If the envelope still matches, a plan that does not fail indicates nondeterminism. Its status
+//!   is `escaped` or `passes`, and the sweep exits with 4.
+//! - If it does not match, the same fault times may narrowly miss the bug, so the plan is also
+//!   tried under other interleavings. A real failure `passes` only if it reproduces under none of
+//!   them. Such plans share a budget of extra runs, so that many of them do not delay a sweep.
+//! - A plan with an injected bug is `missed` if no interleaving triggers the bug. This does not
+//!   show that the check is broken, so the sweep does not fail; shrink a new seed.
+//! - A plan that uses a name or host that no longer exists is `unreadable`, and the reason is
+//!   reported.
+//!
+//! A sweep writes to the directory only with `--keep`, which updates the envelope of plans that
+//! still reproduce. Sources are hashed from the project's directory. If there are none, as in a
+//! user's own project, the hash of the executable is used instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -42,37 +47,40 @@ use crate::origin::Origin;
 use crate::session::Session;
 use crate::shrink::Failure as Kind;
 
-/// Where plans are kept, below the project's folder.
+/// The directory of saved plans, relative to the project root.
 const KEPT: &str = "faults/plans";
-/// What a run depends on besides the scenario: folders of sources.
+/// The source directories that can affect a run.
 #[rustfmt::skip]
 const SOURCES: [&str; 10] = [
     "nodes", "workloads", "faults", "sim/host", "sim/judge", "sim/seed", "sim/kernel", "sim/checks",
     "sim/programs", "sim/catalog",
 ];
-/// Plans of one name at most.
+/// The maximum number of plans with the same scenario, check and seed.
 const SAME_MAX: u32 = 100;
-/// Other interleavings under which a plan is tried that misses.
+/// The maximum number of other interleavings to try for a plan that does not reproduce.
 const WEAVES: u64 = 16;
-/// Such runs for all plans without a plant together, but at least one for each.
+/// The budget of extra interleavings that all plans without an injected bug share. Each plan gets
+/// at least one.
 const WEAVES_SHARED: u64 = 64;
 
 host::settings! {
-    /// What became of a kept plan.
+    /// The result of replaying a saved plan.
     pub enum Status {
-        /// It fails, as it did.
+        /// The plan reproduces the recorded failure.
         Fails = "fails",
-        /// It fails in another way.
+        /// The plan fails, but with a different check or class.
         FailsOtherwise = "fails_otherwise",
-        /// It does not fail any more.
+        /// The plan no longer fails.
         Passes = "passes",
-        /// It fails under its plant, as it should.
+        /// The check still catches the plan's injected bug, as it should.
         Caught = "caught",
-        /// It does not fail under its plant as it did, though nothing has changed.
+        /// The plan's injected bug no longer causes the recorded failure, although the code and
+        /// scenario are unchanged.
         Escaped = "escaped",
-        /// It does not bring its plant out any more, after changes.
+        /// The plan no longer triggers its injected bug, after a change to the code or scenario.
         Missed = "missed",
-        /// It is of other surroundings, in which alone it could be run.
+        /// The plan cannot be run, because it was saved with different code or a different
+        /// scenario.
         Unreadable = "unreadable",
     }
 }
@@ -83,31 +91,32 @@ impl Serialize for Status {
     }
 }
 
-/// A kept plan that was replayed.
+/// The report on one replayed saved plan.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Replayed {
-    /// The file, below the project's folder.
+    /// The plan file, relative to the project root.
     #[serde(rename = "plan")]
     pub file: PathBuf,
-    /// What became of it.
+    /// The result of the replay.
     pub status: Status,
-    /// Parts of the envelope that do not match any more.
+    /// The entries of the plan's envelope that no longer match.
     pub stale: Vec<String>,
-    /// Whether the file now has the envelope of today.
+    /// Whether the file was rewritten with the current envelope.
     pub renewed: bool,
-    /// What failed, or what should have, as far as the file can be read.
+    /// The check that failed or was expected to fail, or `-` if the file does not name one.
     pub check: String,
-    /// Why it could not be run.
+    /// The reason why the plan could not be run.
     pub why: Option<String>,
-    /// What it adds to the sweep's exit code.
+    /// The plan's contribution to the sweep's exit code.
     #[serde(skip)]
     pub code: i32,
-    /// How to run it again.
+    /// The command that replays the plan.
     pub again: String,
 }
 
-/// Replays the kept plans of a scenario, in the order of their names, and renews them if that is wanted.
+/// Replays the saved plans of a scenario, in file name order. If `renew` is set, updates the
+/// envelope of those that still reproduce.
 pub fn replay(
     session: &Session,
     asked: &str,
@@ -144,14 +153,16 @@ pub fn replay(
     Ok(replayed)
 }
 
-/// How plans are replayed: whether those that fail as they did are written anew, and how many are failures.
+/// The settings shared by all replays of a sweep: whether to update stale envelopes, and the number
+/// of plans without an injected bug.
 #[derive(Clone, Copy)]
 struct Manner {
     renew: bool,
     found: u64,
 }
 
-/// A plan that cannot be run, if that is because it was kept in other surroundings; a fresh one is wrong.
+/// Reports a plan that cannot be run as `unreadable` if its envelope is stale. Otherwise the plan
+/// is simply invalid, and `error` is returned.
 fn unreadable(
     session: &Session,
     asked: &str,
@@ -171,7 +182,7 @@ fn unreadable(
     let sets: Vec<(String, String)> = sets.iter().filter_map(|set| split_setting(set)).collect();
     let now = match session.scenario(asked, &sets) {
         Ok(scenario) => envelope(&root, &scenario)?,
-        // It could be read once, so the scenario is another; its values here are those without a set.
+        // The saved settings once loaded, so the scenario has changed. Hash it without them.
         Err(_) => envelope(&root, scenario)?,
     };
     let stale = differing(&kept, &now);
@@ -187,15 +198,16 @@ fn unreadable(
     Ok(Replayed { file, status, stale, renewed: false, check, why, code: exit::OK, again })
 }
 
-/// Parts of two envelopes that are not the same. The executable's hash differs from machine to machine, so it
-/// counts only through `nodes`, where there are no sources.
+/// Returns the names of the entries in which two envelopes differ. `build` is ignored, because the
+/// executable's hash varies between machines. It counts only as the value of `nodes`, when there
+/// are no sources.
 fn differing(kept: &BTreeMap<String, String>, now: &BTreeMap<String, String>) -> Vec<String> {
     let names: BTreeSet<&String> = now.keys().chain(kept.keys()).collect();
     let differs = |name: &&String| *name != "build" && kept.get(*name) != now.get(*name);
     names.into_iter().filter(differs).cloned().collect()
 }
 
-/// A kept plan, ready to run.
+/// A saved plan, ready to run.
 struct Trial<'a> {
     session: &'a Session,
     file: &'a Path,
@@ -211,13 +223,14 @@ impl Trial<'_> {
         run.map_err(|why| wrong(self.file, Error::data(why)))
     }
 
-    /// Whether a run failed as the plan did when it was kept.
+    /// Whether a run failed with the check and class that the plan recorded.
     fn alike(&self, outcome: &Outcome) -> bool {
         let kind = Kind::of(outcome, &self.scenario);
         kind.is_some_and(|k| k.check == self.expect.check && k.class.word() == self.expect.class)
     }
 
-    /// The run as it was kept, or one under so many other interleavings that fails as it did; and which.
+    /// Runs the recorded interleaving and up to `retries` others, until one reproduces the failure.
+    /// Returns an outcome and its interleaving, as [`first_reproducing`] does.
     fn best(&self, others: u64) -> Result<(Outcome, u64), Error> {
         first_alike(self.expect.weave, others, |weave| {
             let outcome = self.under(weave)?;
@@ -227,8 +240,8 @@ impl Trial<'_> {
     }
 }
 
-/// What `run` gives for the first interleaving that fails alike, beginning with the kept one, whose run it is
-/// if there is none.
+/// Tries the `recorded` interleaving and then up to `retries` others. Returns the result and
+/// interleaving of the first run that reproduces the failure, or of the recorded one if none does.
 fn first_alike<T>(
     kept: u64,
     others: u64,
@@ -244,8 +257,8 @@ fn first_alike<T>(
     Ok((outcome, kept))
 }
 
-/// Under how many other interleavings a plan is tried: none where nothing has changed; of those that were
-/// failures, so many are `found`, each gets its share.
+/// Returns the number of other interleavings to try for a plan, which is 0 if nothing has changed.
+/// Plans without an injected bug, of which there are `real_failures`, split a shared budget.
 fn others(expect: &Expect, changed: bool, found: u64) -> u64 {
     match (changed, expect.plants.is_empty()) {
         (false, _) => 0,
@@ -258,7 +271,7 @@ fn wrong(file: &Path, failure: Error) -> Error {
     Error::data(format!("{}: {}", file.display(), failure.text))
 }
 
-/// Runs a plan, and says what became of it.
+/// Replays one saved plan and classifies the result.
 fn one(
     session: &Session,
     asked: &str,
@@ -311,19 +324,21 @@ fn one(
         _ => expect.check.clone(),
     };
     (changes.plan, changes.interleaving) = (Some(file.clone()), weave);
-    // Interleaving 0 is not typed, and the plan's own would take its place.
+    // Interleaving 0 is omitted from the command, so the plan's recorded interleaving would
+    // otherwise apply.
     changes.faults_only = weave == 0 && expect.weave != 0;
     let again = format!("{} run {}{}", session.registry.program(), quoted(asked), changes.typed());
     Ok(Replayed { file, status, stale, renewed, check, why: None, code, again })
 }
 
-/// What kept plans add to a sweep's exit code.
+/// Returns the saved plans' contribution to a sweep's exit code.
 pub(crate) fn code(replayed: &[Replayed]) -> i32 {
     worst(replayed.iter().map(|r| r.code))
 }
 
-/// Where a plan is written, seen from the project's folder: in `scratch`, or where plans are kept. Its name
-/// is safe for a file, and a plan of the same name that was made under other changes is left alone.
+/// Chooses the path for a plan, relative to the project root: in `scratch` if given, or else in the
+/// directory of saved plans. The file name is sanitised. It gets a numeric suffix if a plan of that
+/// name has different injected bugs, settings or muted checks.
 pub fn path(root: &Path, plan: &Plan, scratch: Option<&Path>) -> Result<PathBuf, Error> {
     let folder = scratch.unwrap_or(Path::new(KEPT));
     let folder = folder.strip_prefix(root).unwrap_or(folder);
@@ -347,16 +362,20 @@ pub fn path(root: &Path, plan: &Plan, scratch: Option<&Path>) -> Result<PathBuf,
         folder.join(if n == 1 { format!("{stem}.toml") } else { format!("{stem}-{n}.toml") })
     };
     let free = (1..=SAME_MAX).map(named).find(|path| same(path));
-    free.ok_or_else(|| Error::data(format!("{SAME_MAX} plans are called {stem}")))
+    free.ok_or_else(|| {
+        Error::data(format!(
+            "too many plans are named {stem} (the limit is {SAME_MAX}); delete some of them"
+        ))
+    })
 }
 
-/// A word as a part of a file's name: small letters, digits and underscores, 64 at most.
+/// Makes a name safe for use in a file name: at most 64 lowercase letters, digits and underscores.
 fn safe(word: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
     word.chars().take(64).map(plain).collect()
 }
 
-/// What the outcome of a plan depends on: hashes by name.
+/// Returns the current envelope: named hashes of everything that a plan's outcome depends on.
 pub fn envelope(root: &Path, scenario: &Scenario) -> Result<BTreeMap<String, String>, Error> {
     let mut sources = Vec::new();
     for folder in SOURCES {
@@ -387,7 +406,7 @@ pub fn envelope(root: &Path, scenario: &Scenario) -> Result<BTreeMap<String, Str
     Ok(parts.map(|(name, hash)| (name.to_string(), hash)).into())
 }
 
-/// Every Rust source below a folder; tests do not count.
+/// Appends all Rust source files under `dir` to `out`, skipping `tests` and `target` directories.
 fn walk(folder: &Path, out: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
@@ -404,9 +423,10 @@ fn walk(folder: &Path, out: &mut Vec<PathBuf>) {
 mod tests {
     use super::*;
 
-    /// The program's own part, which reads and prints, decides no run.
+    /// The crates that only parse arguments and print results cannot affect a run, so they are
+    /// exempt.
     #[test]
-    fn every_package_that_a_run_is_made_of_counts() {
+    fn sources_cover_every_crate_that_affects_a_run() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let manifest = fs::read_to_string(root.join("Cargo.toml")).unwrap();
         let path =
@@ -419,9 +439,9 @@ mod tests {
         }
     }
 
-    /// A failure whose cause is not mended may need another interleaving after a change of the code.
+    /// After a code change, an unfixed bug may reproduce only under another interleaving.
     #[test]
-    fn after_changes_a_failure_passes_only_if_no_interleaving_brings_it_back() {
+    fn stale_plan_is_retried_under_other_interleavings() {
         let expect = |plants: &[&str]| Expect {
             plants: plants.iter().map(ToString::to_string).collect(),
             ..Expect::default()
@@ -446,13 +466,13 @@ mod tests {
     }
 
     #[test]
-    fn no_word_leaves_the_folder() {
+    fn sanitised_name_cannot_escape_the_directory() {
         assert_eq!(safe("../../Etc/passwd"), "______etc_passwd");
         assert_eq!(safe(&"a".repeat(500)).len(), 64);
     }
 
     #[test]
-    fn a_plan_of_other_changes_is_left_alone() {
+    fn plan_with_other_injected_bugs_is_not_overwritten() {
         let root = std::env::temp_dir().join(format!("wavetank-kept-{}", std::process::id()));
         let plan = |plants: &[&str]| Plan {
             scenario: Some("swarm".into()),

@@ -1,20 +1,20 @@
-//! Everything that takes more than one run. Nothing here prints: results are typed, and the crate `report`
-//! renders them.
+//! Operations that take more than one run. This crate prints nothing: it returns typed results,
+//! which the `report` crate renders.
 //!
-//! Start at [`sweep`], which runs a scenario under many seeds, and [`session`], which finds scenarios by
-//! name. [`shrink`] makes a failing plan smaller, [`cause`] finds the instant that decided a failure,
-//! [`branch`] explores from a rare state, [`verify`] compares two runs of a seed, and [`study`] runs the same
-//! seeds under many settings.
+//! Start at [`sweep`], which runs a scenario with many seeds, and [`session`], which finds
+//! scenarios by name. [`shrink`] makes a failing plan smaller, [`cause`] finds the instant at which
+//! a failure became inevitable, [`branch`] explores from a rare state, [`verify`] compares two runs
+//! of a seed, and [`study`] runs the same seeds under many settings.
 //!
-//! The crate `seed` runs one seed. Its modules are re-exported here, so a program that adds a node, workload,
-//! fault or check needs only this crate.
+//! The `seed` crate runs one seed. Its modules are re-exported here, so a program that adds a node,
+//! workload, fault or check needs only this crate.
 
 pub use seed::{
     Time, check, digest, doc, draw, event, evidence, fault, history, model, observe, outcome, plan,
     profile, registry, run, scenario, workload,
 };
 
-/// The world of a run, and what its parts share.
+/// The simulated world of a run, and the state that its components share.
 pub mod world {
     #[doc(hidden)]
     pub use seed::shared::{Plugin, Shared};

@@ -1,8 +1,13 @@
-//! Where words are found: in the nearest ancestor folder that has `sim/scenarios` (or the scenarios of the
-//! registry's own home), else among the copies compiled into the program; so are profiles where that home
-//! has none. A file's ending may be in whatever case; of two files of one word, `.toml` itself is meant. An
-//! argument that ends so is a path. The profile of a scenario, what it is `like`, and the scenario of a study
-//! may be files beside the one that names them. Studies lie in `studies` beside the scenarios.
+//! Finds scenarios, profiles, studies and reports by name.
+//!
+//! Files are read from the nearest ancestor directory that contains `sim/scenarios` (or `scenarios`
+//! in the registry's own home directory). If there is none, or it lacks a subdirectory such as
+//! `profiles`, the copies compiled into the program are used. Studies are in `studies`, next to
+//! `scenarios`.
+//!
+//! The `.toml` extension is case-insensitive; if two files differ only in its case, the lowercase
+//! one wins. An argument with that extension is a path. A scenario's profile, the scenario that it
+//! is `like`, and a study's scenario may be files next to the file that names them.
 
 mod incidents;
 mod like;
@@ -25,20 +30,20 @@ use seed::scenario::{FULL, OPTIONAL_KEYS, Scenario, today};
 pub enum LoadError {
     /// The command line names something that does not exist.
     Usage(String),
-    /// The files are wrong.
+    /// A file is invalid.
     Data(Vec<Problem>),
-    /// The files cannot be read.
+    /// A file cannot be read.
     Io(String),
 }
 
-/// Scenarios and profiles by name.
+/// Loads scenarios, profiles, studies and reports by name.
 pub struct Library {
     pub(crate) registry: &'static Registry,
     root: Option<PathBuf>,
 }
 
 impl Library {
-    /// Looks for the project's folder, from the current one upwards.
+    /// Creates a library for the project that contains the current directory, searching upwards.
     pub fn find(registry: &'static Registry) -> Library {
         let here = std::env::current_dir().ok();
         let root = here.as_deref().into_iter().flat_map(Path::ancestors);
@@ -47,28 +52,29 @@ impl Library {
         Library { registry, root }
     }
 
-    /// Only what is compiled in.
+    /// Creates a library that has only the files compiled into the program.
     pub fn builtin(registry: &'static Registry) -> Library {
         Library { registry, root: None }
     }
 
-    /// The project's folder, if there is one.
+    /// The project root, if one was found.
     pub fn root(&self) -> Option<&Path> {
         self.root.as_deref()
     }
 
-    /// Where results are kept: beside `sim`, and in any other home.
+    /// The `results` directory: in the project root, or in the registry's home directory if it sets
+    /// one.
     pub fn results(&self) -> Option<PathBuf> {
         self.root.as_ref().map(|root| root.join(self.registry.home).join("results"))
     }
 
-    /// A folder of the registry's home, if there is one.
+    /// Returns a subdirectory of the registry's home directory, if it exists.
     fn folder(&self, folder: &str) -> Option<PathBuf> {
         let folder = self.root.as_ref()?.join(self.registry.home()).join(folder);
         folder.is_dir().then_some(folder)
     }
 
-    /// The words of a folder; those of files by their paths.
+    /// Maps each name in a subdirectory to its path, or to `None` if the file is compiled in.
     fn files(&self, folder: &str, builtin: &[Builtin]) -> BTreeMap<String, Option<PathBuf>> {
         let folder_is_reports = folder == self.reports();
         let Some(folder) = self.folder(folder) else {
@@ -77,9 +83,9 @@ impl Library {
         let paths = fs::read_dir(folder).into_iter().flatten().filter_map(|e| Some(e.ok()?.path()));
         let word = |path: &Path| text::stem(path.file_name()?.to_str()?).map(str::to_string);
         let mut paths: Vec<PathBuf> = paths.collect();
-        // The last of a word is taken.
+        // Sort lowercase `.toml` last, because the last path for a name wins.
         paths.sort_by_key(|path| (path.extension().is_some_and(|e| e == "toml"), path.clone()));
-        // A folder of the release names reports by number.
+        // In the released version, report files were named by number.
         let named = |word: String| match folder_is_reports {
             true => self.registry.report(&word).0.to_string(),
             false => word,
@@ -91,17 +97,17 @@ impl Library {
         self.files(folder, builtin).into_keys().collect()
     }
 
-    /// All scenarios by name.
+    /// Returns the names of all scenarios.
     pub fn scenario_names(&self) -> Vec<String> {
         self.names("scenarios", &self.registry.scenarios)
     }
 
-    /// All reports that are re-rendered, by name.
+    /// Returns the names of all published reports that have a layout.
     pub fn document_names(&self) -> Vec<String> {
         self.names(self.reports(), &self.registry.documents)
     }
 
-    /// File name and text of a report's layout.
+    /// Returns the file name and text of a report's layout.
     pub fn document(&self, name: &str) -> Result<(String, String), LoadError> {
         self.text(self.reports(), &self.registry.documents, self.registry.report(name).0)
     }
@@ -111,7 +117,7 @@ impl Library {
         self.title_in(self.reports(), &self.registry.documents, self.registry.report(name).0)
     }
 
-    /// The folder of reports; it may still have its older name.
+    /// The name of the reports directory, which may still be the legacy `documents`.
     fn reports(&self) -> &'static str {
         if self.folder("documents").is_some() { "documents" } else { "reports" }
     }
@@ -121,7 +127,7 @@ impl Library {
         self.title_in("scenarios", &self.registry.scenarios, name)
     }
 
-    /// All studies by name.
+    /// Returns the names of all studies.
     pub fn study_names(&self) -> Vec<String> {
         self.names("studies", &self.registry.studies)
     }
@@ -136,7 +142,7 @@ impl Library {
         Ok(self.study_file(name_or_path)?.2)
     }
 
-    /// Name, file name and text.
+    /// Returns the name, file name and text of a study.
     pub(crate) fn study_file(
         &self,
         name_or_path: &str,
@@ -159,7 +165,7 @@ impl Library {
         }
     }
 
-    /// File name and text of a word.
+    /// Returns the file name and text of the entry `name` in a subdirectory.
     fn text(
         &self,
         folder: &str,
@@ -177,19 +183,21 @@ impl Library {
                 names.extend(more);
             }
             let kind = if folder == "studies" { "study" } else { folder.trim_end_matches('s') };
-            return Err(LoadError::Usage(format!("no {kind} `{name}`{}", hint(name, &names))));
+            return Err(LoadError::Usage(format!("unknown {kind} `{name}`{}", hint(name, &names))));
         };
         let file = format!("{}/{folder}/{name}.toml", self.registry.home());
         let text = match path {
             Some(path) => read(path)?,
-            None => {
-                compiled(builtin, folder).find(|(n, _)| *n == name).expect("listed").1.to_string()
-            }
+            None => compiled(builtin, folder)
+                .find(|(n, _)| *n == name)
+                .expect("the name is among the built-in files")
+                .1
+                .to_string(),
         };
         Ok((file, text))
     }
 
-    /// Loads a scenario by name or path, with values from the command line on top.
+    /// Loads a scenario by name or path, and applies the `--set` values to it.
     pub fn load(
         &self,
         name_or_path: &str,
@@ -205,7 +213,7 @@ impl Library {
         };
         let doc = Doc::parse(&file, &text, "").map_err(LoadError::Data)?;
         let mut doc = self.like(doc, name_or_path)?;
-        // A file that is named without a folder lies in this one.
+        // A path without a directory is relative to the current directory.
         let folder = Path::new(&file).parent().filter(|folder| !folder.as_os_str().is_empty());
         let root = self.root().filter(|_| !is_toml(name_or_path)).unwrap_or(Path::new(""));
         let here = root.join(folder.unwrap_or(Path::new(".")));
@@ -224,13 +232,14 @@ impl Library {
         full.raise(FULL);
         full.set("scale", "1");
         if doc.has_table(FULL) {
-            // What is wrong with it is told before anybody asks for it.
+            // Report errors in `[full]` even if full scale was not requested.
             Scenario::read(&name, &full, self.registry).map_err(LoadError::Data)?;
             let own = machine::word(&doc, "scale").unwrap_or_default();
             for (_, scale) in sets.iter().filter(|(key, _)| key == "scale") {
                 if *scale != "1" && *scale != own {
                     let text = format!(
-                        "--set: this is a model at scale {own}, or 1 for what it is a model of"
+                        "--set: scale must be {own} (this scaled model) or 1 (the full-scale \
+                         system)"
                     );
                     return Err(LoadError::Usage(text));
                 }
@@ -259,11 +268,12 @@ impl Library {
     }
 }
 
-/// Scenarios that tell public reports again. They go by their names as all do, and `sweep all` leaves them
-/// out.
+/// The directory of scenarios that recreate published incidents. They are loaded by name like any
+/// other, but `sweep all` skips them.
 const INCIDENTS: &str = "scenarios/incidents";
 
-/// The files of a folder that were compiled in. Those of a folder within another have its name before theirs.
+/// Returns the built-in files of a directory. The names of built-in files in a nested directory
+/// have that directory as a prefix.
 fn compiled<'a>(builtin: &'a [Builtin], folder: &'a str) -> impl Iterator<Item = Builtin> + 'a {
     let inner = folder.split_once('/').map_or("", |(_, inner)| inner);
     builtin.iter().filter_map(move |(path, text)| {
@@ -272,10 +282,11 @@ fn compiled<'a>(builtin: &'a [Builtin], folder: &'a str) -> impl Iterator<Item =
     })
 }
 
-/// In a value: the folder in which the scenario lies.
+/// The placeholder in a scenario's values that expands to the directory of its file.
 const HERE: &str = "{here}";
 
-/// `cluster.program` is short for the node that runs commands. It may be a line, or its words.
+/// Expands `cluster.program`, a shorthand for the node that runs a command. Its value is a command
+/// line or a list of arguments.
 fn command(doc: &mut Doc) {
     let Some(Item { value, place }) = doc.get("cluster.program").cloned() else { return };
     let line = match value {
@@ -287,7 +298,8 @@ fn command(doc: &mut Doc) {
     }
 }
 
-/// What a file names that is itself named by its path lies beside it, if there is such a file.
+/// If `path` is a TOML file and a file for `name` exists next to it, replaces `name` with that
+/// file's path.
 pub(crate) fn beside(path: &str, name: &mut String) {
     let other = if is_toml(name) { name.clone() } else { format!("{name}.toml") };
     let file = Path::new(path).with_file_name(other);
@@ -296,22 +308,23 @@ pub(crate) fn beside(path: &str, name: &mut String) {
     }
 }
 
-/// What may be meant by a name that is none: one that begins so, else the nearest, else any.
+/// Returns the suggestion to append to an unknown name: the names that it is a prefix of, or else
+/// the closest name, or else all names.
 fn hint(name: &str, names: &[String]) -> String {
     let begins = |n: &&str| !name.is_empty() && n.starts_with(name);
     let begin: Vec<&str> = names.iter().map(String::as_str).filter(begins).collect();
     let near = match begin[..] {
         [] => nearest(name, names.iter().map(String::as_str)),
         [one] => Some(one),
-        _ => return format!("; these begin so: {}", begin.join(", ")),
+        _ => return format!("; names with that prefix: {}", begin.join(", ")),
     };
     match near {
         Some(near) => format!("; did you mean `{near}`?"),
         None if name.contains('/') && !is_toml(name) => {
-            "; the path of a file ends in .toml".to_string()
+            "; a file path must end in .toml".to_string()
         }
-        None if names.is_empty() => "; there are none".to_string(),
-        None => format!("; there are: {}", names.join(", ")),
+        None if names.is_empty() => "; none are defined".to_string(),
+        None => format!("; expected one of: {}", names.join(", ")),
     }
 }
 
@@ -322,11 +335,11 @@ fn read(path: &Path) -> Result<String, LoadError> {
     })
 }
 
-/// A table of so many keys at most is told by them, if it is set as if it were a value.
+/// If `--set` names a table with at most this many keys, the error lists them.
 const KEYS_MAX: usize = 8;
 
-/// The full key that a `--set` means: the key itself, the key of a profile's constant, or the only key that
-/// ends in it.
+/// Resolves a `--set` key to a full key: an exact match, the `value` of a profile constant, or the
+/// only key with that suffix.
 fn resolve(key: &str, known: &[&str]) -> Result<String, LoadError> {
     let today = today(key);
     let key = today.as_str();
@@ -337,7 +350,7 @@ fn resolve(key: &str, known: &[&str]) -> Result<String, LoadError> {
     let tails = [format!(".{key}"), format!(".{constant}")];
     let mut ends: Vec<&&str> =
         known.iter().filter(|k| tails.iter().any(|t| k.ends_with(t))).collect();
-    // Every constant has a `value`; the word alone means that of a load.
+    // Every profile constant has a `value` key, so a bare `value` refers only to a workload's.
     ends.retain(|k| key != "value" || !k.starts_with("profile."));
     let table = format!("{key}.");
     let below: Vec<&str> = known.iter().filter(|k| k.starts_with(&table)).copied().collect();
@@ -346,7 +359,7 @@ fn resolve(key: &str, known: &[&str]) -> Result<String, LoadError> {
         [] if let Some(optional) = optional => Ok((*optional).to_string()),
         [one] => Ok((**one).to_string()),
         [] if (1..=KEYS_MAX).contains(&below.len()) => Err(LoadError::Usage(format!(
-            "--set: `{key}` is a table here; its keys are {}",
+            "--set: `{key}` is a table, not a value; set one of its keys: {}",
             below.join(", ")
         ))),
         [] => {
@@ -355,16 +368,16 @@ fn resolve(key: &str, known: &[&str]) -> Result<String, LoadError> {
             let lasts: Vec<String> = known.iter().filter_map(|k| last(k)).collect();
             let all = known.iter().copied().chain(lasts.iter().map(String::as_str));
             let unknown = unknown("key", key, all);
-            Err(LoadError::Usage(format!("--set: {unknown} (`show` lists them)")))
+            Err(LoadError::Usage(format!("--set: {unknown} (`show` lists all keys)")))
         }
         many => {
             let many: Vec<&str> = many.iter().map(|k| **k).collect();
-            Err(LoadError::Usage(format!("--set: `{key}` may be {}", many.join(" or "))))
+            Err(LoadError::Usage(format!("--set: `{key}` is ambiguous; use {}", many.join(" or "))))
         }
     }
 }
 
-/// The whole name of the key that `--set` takes this one for, if it is one.
+/// Returns the full key that `--set` resolves `key` to, or `None` if it is unknown or ambiguous.
 pub fn whole_key(scenario: &Scenario, key: &str) -> Option<String> {
     let known: Vec<&str> = scenario.effective.iter().map(|e| e.key.as_str()).collect();
     resolve(key, &known).ok()
@@ -374,9 +387,10 @@ pub fn whole_key(scenario: &Scenario, key: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// Files are made in both orders, for folders list them in one or the other.
+    /// The files are created in varying order, because the order of directory listings is
+    /// unspecified.
     #[test]
-    fn of_two_files_of_one_word_the_plain_one_is_meant() {
+    fn lowercase_extension_takes_precedence() {
         let root = std::env::temp_dir().join(format!("wavetank-words-{}", std::process::id()));
         let registry = seed::run::leak(Registry::default());
         let folder = root.join(registry.home()).join("scenarios");
@@ -397,13 +411,13 @@ mod tests {
     }
 
     #[test]
-    fn the_beginning_of_a_name_is_enough_to_be_told_the_rest() {
+    fn hint_suggests_completions_and_close_matches() {
         let names = ["fast_path_loses", "leader_crash", "leader_crash_elects"].map(str::to_string);
         assert_eq!(hint("fast", &names), "; did you mean `fast_path_loses`?");
-        let both = "; these begin so: leader_crash, leader_crash_elects";
+        let both = "; names with that prefix: leader_crash, leader_crash_elects";
         assert_eq!(hint("leader", &names), both);
         assert_eq!(hint("laeder_crash", &names), "; did you mean `leader_crash`?");
-        assert!(hint("", &names).starts_with("; there are: "));
-        assert_eq!(hint("dir/mine.txt", &names), "; the path of a file ends in .toml");
+        assert!(hint("", &names).starts_with("; expected one of: "));
+        assert_eq!(hint("dir/mine.txt", &names), "; a file path must end in .toml");
     }
 }

@@ -1,8 +1,9 @@
-//! The build and scenario under which a failure was recorded. A seed denotes a run only together with
-//! these: after any change the same seed is a different run, and its passing does not show that the
+//! The build and scenario under which a failure was recorded. A seed identifies a run only together
+//! with these. After any change the same seed is a different run, so a pass does not show that the
 //! failure was fixed.
 //!
-//! Failure output, JUnit, results and plans name the origin, and a replay under another origin says so.
+//! Failure output, JUnit, results and plans record the origin, and a replay reports when its origin
+//! differs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +19,7 @@ use crate::hash::{build_hash, scenario_digest};
 /// The first line of the file that accompanies a list of failed seeds.
 const FILE_HEADER: &str = "origin 1";
 
-/// What a run depends on besides its seed and options.
+/// The version, build and scenario values that a run depends on, besides its seed and options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Origin {
@@ -31,7 +32,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// The origin of a run of the scenario by this executable.
+    /// Returns the origin of a run of `scenario` by this executable.
     pub fn here(scenario: &Scenario) -> Origin {
         let values = scenario_digest(scenario, |_| true);
         let version = env!("CARGO_PKG_VERSION").to_string();
@@ -39,13 +40,14 @@ impl Origin {
         Origin { version, build, scenario: values.hex()[..16].to_string() }
     }
 
-    /// The origin in the `[envelope]` of a plan. Plans of earlier versions name no build.
+    /// Reads the origin from the `[envelope]` of a plan. Plans from earlier versions do not record
+    /// a build.
     pub fn of_plan(envelope: &BTreeMap<String, String>) -> Origin {
         let part = |name| envelope.get(name).map_or("unknown", String::as_str).to_string();
         Origin { version: part("tool"), build: part("build"), scenario: part("scenario") }
     }
 
-    /// The form that `--recorded-by` takes.
+    /// Formats the origin as the argument of `--recorded-by`.
     pub fn token(&self) -> String {
         format!("{}:{}:{}", self.version, self.build, self.scenario)
     }
@@ -55,11 +57,12 @@ impl Origin {
         let parts: Vec<String> = token.split(':').map(str::to_string).collect();
         let [version, build, scenario] = parts
             .try_into()
-            .map_err(|_| format!("`{token}` is not VERSION:BUILD:SCENARIO_HASH"))?;
+            .map_err(|_| format!("expected VERSION:BUILD:SCENARIO_HASH, found `{token}`"))?;
         Ok(Origin { version, build, scenario })
     }
 
-    /// The warning for `what`, a failure that was recorded under this origin and did not recur `here`.
+    /// Formats the warning for a `failure` that was recorded under this origin, and did not recur
+    /// under `current`.
     pub fn not_reproduced(&self, what: &str, here: &Origin) -> String {
         let other_build = (&self.version, &self.build) != (&here.version, &here.build);
         let changed = match (other_build, self.scenario != here.scenario) {
@@ -88,13 +91,14 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A list of seeds holds nothing but seeds, so that scripts can read it. Its origins are in `FILE.origin`.
+/// Returns `FILE.origin` for the seed list `FILE`. Origins are stored separately so that scripts
+/// can easily read the list.
 fn file_beside(seeds: &Path) -> PathBuf {
     seeds.with_added_extension("origin")
 }
 
-/// Writes the origins of a list of seeds, a line per scenario. Does nothing if the list is a pipe or a
-/// device.
+/// Writes the `.origin` file of a seed list, with one line per scenario. Does nothing if the list
+/// is a pipe or a device.
 pub fn write_beside<'a>(
     seeds: &Path,
     origins: impl Iterator<Item = (&'a str, &'a Origin)>,
@@ -107,7 +111,8 @@ pub fn write_beside<'a>(
     write_atomically(&file_beside(seeds), &format!("{FILE_HEADER}\n{lines}"))
 }
 
-/// The origins of a list of seeds by scenario; empty if it has none, like a list written by hand.
+/// Reads the origins of a seed list, by scenario. The map is empty if there is no `.origin` file,
+/// as for a hand-written list.
 pub(crate) fn read_beside(seeds: &Path) -> Result<BTreeMap<String, Origin>, Error> {
     let path = file_beside(seeds);
     if !path.is_file() {

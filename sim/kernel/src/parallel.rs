@@ -1,5 +1,6 @@
-//! Work that is shared among threads. Each thread takes the next piece when it has finished its last, and the
-//! calling thread receives the results in the order in which they finish. For processes, see [`crate::worker`].
+//! Runs work items on a pool of threads. Each thread takes the next item when it finishes one, and
+//! the calling thread receives the results in completion order. For worker processes, see
+//! [`crate::worker`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,22 +13,23 @@ use seed::scenario::Scenario;
 use crate::error::Error;
 use crate::session::Session;
 
-/// Asked before each piece of work; once it returns true, no more work starts.
+/// A cancellation callback, polled before each work item. Once it returns true, no more work
+/// starts.
 pub type Stop<'a> = &'a (dyn Fn() -> bool + Sync);
 
-/// Locks a mutex even if it is poisoned. Nothing that is locked this way is ever left half updated.
+/// Locks a mutex, ignoring poisoning. Use it only for data that a panic cannot leave half updated.
 pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// So many at a time as were asked for, else one for each core.
+/// Returns the requested number of concurrent jobs, or by default one per core.
 pub fn jobs(asked: Option<u16>) -> usize {
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);
     asked.map_or_else(cores, usize::from)
 }
 
-/// Does pieces 0 up to `pieces` on so many threads, and hands over what each came to. None begins once `stop`
-/// says so.
+/// Calls `work` for each index in `0..count` on up to `threads` threads, and passes each result to
+/// `on_result` on the calling thread. No item starts once `stop` returns true.
 pub fn each<T: Send>(
     pieces: usize,
     threads: usize,
@@ -56,8 +58,8 @@ pub fn each<T: Send>(
     });
 }
 
-/// Runs scenarios on all cores and returns their outcomes by index; runs that `stop` prevented are missing.
-/// `progress` receives the numbers of finished and of failed runs.
+/// Runs scenarios on all cores and returns their outcomes by index. Runs that `stop` cancelled are
+/// omitted. `progress` receives the numbers of finished and failed runs.
 pub fn runs(
     session: &Session,
     wanted: &[(&Arc<Scenario>, Options)],
@@ -81,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_piece_is_done_once_and_none_begins_after_the_end() {
+    fn each_item_runs_once_and_none_starts_after_stop() {
         let mut heard = BTreeMap::new();
         let end = AtomicUsize::new(0);
         each(

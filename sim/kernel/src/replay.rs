@@ -1,5 +1,5 @@
-//! Replaying a recorded failure. The `[expect]` of a plan records how it failed and under which origin. When
-//! the failure does not recur, a [`Replay`] says what has changed since.
+//! Replays a recorded failure. The `[expect]` table of a plan records how it failed and under which
+//! origin. If the failure does not recur, a [`Replay`] reports what has changed since.
 
 use std::path::{Path, PathBuf};
 
@@ -17,7 +17,8 @@ use crate::origin::Origin;
 use crate::session::Session;
 use crate::shrink::{Failure as Kind, ShrinkResult};
 
-/// The plan that replays a run exactly: the faults that fired, and an `[expect]` if the run failed.
+/// Returns the plan that replays a run exactly: the faults that fired, and an `[expect]` table if
+/// the run failed.
 pub fn exact_plan(
     session: &Session,
     changes: &Changes,
@@ -57,12 +58,12 @@ fn expect(
 pub struct SavedPlan {
     /// The file, relative to the project's root unless it is absolute.
     pub path: PathBuf,
-    /// The changes that replay it.
+    /// The command-line options that replay the plan.
     pub changes: Changes,
 }
 
-/// Writes the smallest plan of a seed that was shrunk under `changes`: to `directory`, or without one to the
-/// kept plans of the project at `root`.
+/// Writes the smallest plan of a seed that was shrunk under `changes`. It goes to `directory` if
+/// given, or else to the saved plans of the project at `root`.
 pub fn save_shrunk(
     root: &Path,
     directory: Option<&Path>,
@@ -82,7 +83,7 @@ pub fn save_shrunk(
 /// A run compared with the recorded failure that it replays.
 #[derive(Clone, Debug, Serialize)]
 pub struct Replay {
-    /// The failure, as the subject of a sentence.
+    /// A description of the failure, used as the subject of the warning.
     #[serde(skip)]
     what: String,
     recorded: Origin,
@@ -93,7 +94,8 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// `None` unless the plan or `--recorded-by` says that this run once failed.
+    /// Compares `outcome` with the failure recorded by the plan or `--recorded-by`. Returns `None`
+    /// if there is no such record.
     pub fn of(
         recorded_by: Option<&Origin>,
         expect: Option<&Expect>,
@@ -119,7 +121,7 @@ impl Replay {
         Some(Replay { what, recorded, here, same_origin, reproduced })
     }
 
-    /// What to tell the user if the failure did not recur.
+    /// Returns a warning for the user if the failure did not recur.
     pub fn warning(&self) -> Option<String> {
         (!self.reproduced).then(|| self.recorded.not_reproduced(&self.what, &self.here))
     }

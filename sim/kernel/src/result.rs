@@ -1,5 +1,6 @@
-//! The result of one seed as it is stored and printed: what `run --format json` shows, and a line of a
-//! sweep's `results.jsonl`. Fields that an earlier version did not store are empty when they are read.
+//! The result of one seed as it is stored and printed: the output of `run --format json`, and a
+//! line of a sweep's `results.jsonl`. Fields that an earlier version did not store are read as
+//! empty.
 
 use std::collections::BTreeMap;
 
@@ -17,17 +18,17 @@ pub struct SeedResult {
     pub seed: u64,
     /// The verdict.
     pub verdict: Verdict,
-    /// The kind of failure, if it is one.
+    /// The class of failure, if the seed failed.
     pub class: Option<Class>,
-    /// Violated invariants; the first decides the class.
+    /// The violated invariants. The first determines the class.
     pub violations: Vec<Violation>,
     /// The run's digest; empty if the seed could not be run.
     pub digest: String,
     /// Virtual time at the end, in nanoseconds.
     pub virtual_ns: u64,
-    /// Entries in the digest.
+    /// The number of events hashed into the digest.
     pub events: u64,
-    /// Polls of tasks.
+    /// The number of task polls.
     pub polls: u64,
     /// Every metric by name.
     pub measures: BTreeMap<String, f64>,
@@ -35,25 +36,25 @@ pub struct SeedResult {
     pub units: BTreeMap<String, String>,
     /// How often each `sometimes` check was reached.
     pub sometimes: Vec<Sometimes>,
-    /// What each kind of fault did.
+    /// Statistics for each kind of fault.
     pub faults: Vec<FaultTally>,
     /// The scenario's symptoms, and whether each was seen.
     pub shown: Vec<SymptomSeen>,
-    /// The result of the scenario's cure under the same seed, if that was run too.
+    /// The result of the scenario's fix with the same seed, if that was also run.
     pub cure: Option<Box<SeedResult>>,
-    /// What only a seed that ran has.
+    /// Further details, present only if the seed ran.
     #[serde(flatten)]
     pub details: Option<Details>,
     /// Whether a second run gave the same result; `None` without a second run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub again: Option<Rerun>,
-    /// Pairs of node state and fault that occurred, if coverage was asked for.
+    /// The pairs of node state and fault that occurred, if coverage was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Vec<(String, String)>>,
-    /// The branches that were run from this seed, if branching was asked for.
+    /// The branches that were run from this seed, if branching was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub branches: Option<Vec<BranchResult>>,
-    /// Sums over those branches.
+    /// Totals over the seed's branches.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub branched: Option<BranchTotals>,
     /// The branch whose failure is this seed's verdict.
@@ -65,10 +66,10 @@ pub struct SeedResult {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Details {
-    /// Lines of the plan that had no effect.
+    /// Planned faults that had no effect.
     #[serde(default)]
     pub idle: Vec<Idle>,
-    /// How many invariants could have failed the run.
+    /// The number of invariants that could have failed the run.
     #[serde(default)]
     pub watched: u64,
     /// Deviations that checks tolerated because of faults.
@@ -77,13 +78,13 @@ pub struct Details {
     /// Kinds of work for which the profile charged CPU time.
     #[serde(default)]
     pub charged: Vec<String>,
-    /// How much was checked.
+    /// Counts of what the checks examined, such as acknowledged writes.
     #[serde(default)]
     pub checked: Vec<Checked>,
-    /// Checks that saw no event of their subject.
+    /// Checks that saw no relevant event.
     #[serde(default)]
     pub not_exercised: Vec<String>,
-    /// What could not be decided, and why.
+    /// The reasons why parts of the run could not be checked conclusively.
     #[serde(default)]
     pub undecided: Vec<String>,
     /// A mistake in the test, as opposed to a bug in the system under test.
@@ -97,19 +98,19 @@ pub struct Details {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Sometimes {
-    /// The check.
+    /// The name of the check.
     pub name: String,
-    /// How often.
+    /// The number of times that it was reached.
     pub count: u64,
 }
 
-/// One number of the evidence, such as 120 "writes acknowledged".
+/// A count of items that the checks examined, such as 120 "writes acknowledged".
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Checked {
-    /// How many.
+    /// The number of items.
     pub count: u64,
-    /// Of what.
+    /// A description of the items.
     pub what: String,
 }
 
@@ -120,7 +121,7 @@ pub struct Checked {
 pub enum Rerun {
     /// The results are equal.
     Same,
-    /// They differ, so the seed is `flaky`.
+    /// The results differ, so the seed is `flaky`.
     Differs,
 }
 
@@ -128,19 +129,19 @@ pub enum Rerun {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BranchResult {
-    /// The branch, as `--branch` takes it.
+    /// The branch, in the format of `--branch`.
     pub branch: String,
-    /// Its verdict.
+    /// The branch's verdict.
     pub verdict: Verdict,
-    /// Its digest.
+    /// The branch's digest.
     pub digest: String,
 }
 
-/// Sums over all branches of a seed.
+/// Totals over all branches of a seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BranchTotals {
-    /// What each kind of fault did.
+    /// Statistics for each kind of fault.
     pub faults: Vec<FaultTally>,
     /// How often each `sometimes` check was reached.
     pub sometimes: Vec<Sometimes>,
@@ -230,17 +231,17 @@ impl SeedResult {
         }
     }
 
-    /// Parses a stored line or a worker's answer.
+    /// Parses a stored line or a worker's response.
     pub fn parse(line: &str) -> Result<SeedResult, serde_json::Error> {
         let mut result: SeedResult = serde_json::from_str(line)?;
         if !result.ran() {
-            // All of its fields have defaults, so they parse even where there are none.
+            // All fields of `Details` have defaults, so it deserialises even when they are absent.
             result.details = None;
         }
         Ok(result)
     }
 
-    /// Whether the simulator ran the seed to a verdict of its own.
+    /// Whether the simulator ran the seed and produced a verdict.
     pub fn ran(&self) -> bool {
         !self.digest.is_empty()
     }

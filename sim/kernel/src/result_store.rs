@@ -1,9 +1,10 @@
-//! The files in which sweeps and studies store results: `results.jsonl` with one line per finished run, and
-//! `envelope.json`, which says what the results depend on.
+//! The files in which sweeps and studies store results: `results.jsonl`, with one line per finished
+//! run, and `envelope.json`, which identifies the inputs that the results depend on.
 //!
-//! A line is written in one piece and carries a checksum (`sum`, over the object without it). An interrupt
-//! or a full disk therefore costs at most the last line: damaged lines are dropped and their seeds run
-//! again. The directory is locked while a process writes to it.
+//! Each line is appended with a single write and has a checksum (`sum`, computed over the rest of
+//! the object). An interrupt or a full disk therefore loses at most the last line: corrupt lines
+//! are dropped, and their seeds are run again. The directory is locked while a process writes to
+//! it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -22,10 +23,10 @@ use crate::json;
 
 /// The results file of a locked directory, open for appending.
 pub struct ResultFile {
-    /// The results.
+    /// The path of `results.jsonl`.
     pub path: PathBuf,
     file: File,
-    /// Bytes of whole lines.
+    /// The length of the file's complete lines, in bytes.
     len: u64,
     _lock: File,
 }
@@ -33,15 +34,16 @@ pub struct ResultFile {
 /// Lines by seed, without checksums.
 pub type Lines = BTreeMap<u64, String>;
 
-/// What to do with results of another envelope.
+/// What to do if a directory already has results with a different envelope, that is, from other
+/// inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Foreign {
-    /// They are somebody's: refuse.
+    /// Fail, because the user may still need the results.
     Refuse,
-    /// They are of no use any more: begin anew.
+    /// Discard the results and start again.
     Replace,
-    /// Refuse them, and a folder without a sweep too: there is something to go on with. The same sweep of
-    /// another build is opened as it is.
+    /// Fail, and also fail if there is no sweep to resume. The same sweep from another build is
+    /// opened unchanged.
     Demand,
 }
 
@@ -58,7 +60,8 @@ impl ResultFile {
         ResultFile::reopen(dir, lock, text.len())
     }
 
-    /// Opens the results of a locked directory, which are `len` bytes long, and leaves them as they are.
+    /// Opens the results of a locked directory without modifying them. `len` is their length in
+    /// bytes.
     pub(crate) fn reopen(dir: &Path, lock: File, len: usize) -> Result<ResultFile, Error> {
         let path = dir.join("results.jsonl");
         let file = OpenOptions::new().append(true).open(&path);
@@ -66,13 +69,14 @@ impl ResultFile {
         Ok(ResultFile { path, file, len: len as u64, _lock: lock })
     }
 
-    /// Throws away what is there.
+    /// Discards all stored results.
     pub fn clear(&mut self) -> Result<(), Error> {
         self.len = 0;
         self.file.set_len(0).map_err(|e| Error::io(&self.path, &e))
     }
 
-    /// Adds the line of a seed, in one piece; a disk without room for all of it keeps none of it.
+    /// Appends the line of one seed. If the write fails, for example on a full disk, the partial
+    /// line is removed.
     pub fn append(&mut self, text: &str) -> Result<(), Error> {
         let line = seal(text);
         let written = self.file.write_all(line.as_bytes());
@@ -84,14 +88,15 @@ impl ResultFile {
         Ok(())
     }
 
-    /// Writes these lines in place of what is there.
+    /// Atomically replaces the file's contents with `lines`.
     pub fn replace(&mut self, lines: &Lines) -> Result<(), Error> {
         write_atomically_by(&self.path, |out| {
             lines.values().try_for_each(|line| out.write_all(seal(line).as_bytes()))
         })
     }
 
-    /// Puts the lines into the order of their seeds, if they are not. One of them is in memory at a time.
+    /// Sorts the file by seed and drops duplicate and corrupt lines, if necessary. Only one line is
+    /// in memory at a time.
     pub fn tidy(&mut self) -> Result<(), Error> {
         let failure = |e| Error::io(&self.path, &e);
         let file = File::open(&self.path).map_err(failure)?;
@@ -107,17 +112,18 @@ impl ResultFile {
         })
     }
 
-    /// Leaves this text, if it is not what is there.
+    /// Atomically replaces the file's contents with `text`, unless they are already equal.
     pub fn settle(&mut self, text: &str) -> Result<(), Error> {
         let there = read(&self.path)?.unwrap_or_default();
         if text.as_bytes() == there { Ok(()) } else { write_atomically(&self.path, text) }
     }
 }
 
-/// Where a line begins, and its length.
+/// The offset and length of a line, in bytes.
 type Place = (u64, usize);
 
-/// Where the last whole line of each seed lies, and whether the file is just these, in order.
+/// Returns the span of each seed's last valid line, and whether the file consists of exactly these
+/// lines in seed order.
 fn places(file: &File) -> io::Result<(BTreeMap<u64, Place>, bool)> {
     let mut reader = BufReader::new(file);
     let mut line = Vec::new();
@@ -134,7 +140,7 @@ fn places(file: &File) -> io::Result<(BTreeMap<u64, Place>, bool)> {
     Ok((places, is_tidy))
 }
 
-/// Keeps others out of a folder for as long as the file lives.
+/// Takes an exclusive lock on a directory, which is held until the returned file is dropped.
 pub fn lock(dir: &Path) -> Result<File, Error> {
     let path = dir.join("lock");
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
@@ -142,15 +148,18 @@ pub fn lock(dir: &Path) -> Result<File, Error> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
-            let text =
-                format!("{}: another process writes here; name another --out", dir.display());
+            let text = format!(
+                "{}: another process is writing to this directory; choose another one with \
+                     --out",
+                dir.display()
+            );
             Err(Error::new(exit::IO, text))
         }
         Err(TryLockError::Error(error)) => Err(Error::io(&path, &error)),
     }
 }
 
-/// A file's bytes, if there is one.
+/// Reads a file. Returns `None` if it does not exist.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -159,12 +168,12 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     }
 }
 
-/// Parses `envelope.json`. A file that is not an envelope gives the default, which matches no other.
+/// Parses `envelope.json`. An invalid file yields the default envelope, which matches no other.
 pub(crate) fn parse_envelope<T: DeserializeOwned + Default>(bytes: &[u8]) -> T {
     serde_json::from_slice(bytes).unwrap_or_default()
 }
 
-/// Refuses a directory whose `envelope.json` names a later format than `latest`.
+/// Rejects a directory whose `envelope.json` has a newer format than `latest`.
 pub fn check_format(dir: &Path, envelope: &[u8], latest: u64) -> Result<(), Error> {
     /// The fields that every format has.
     #[derive(Default, Deserialize)]
@@ -180,21 +189,22 @@ pub fn check_format(dir: &Path, envelope: &[u8], latest: u64) -> Result<(), Erro
     let dir = dir.display();
     let wrote = header.tool.as_deref().unwrap_or("unknown");
     Err(Error::data(format!(
-        "{dir}: holds results in format {schema}, written by version {wrote}; this program reads format \
-         {latest}: use that version or a later one"
+        "{dir}: the results are in format {schema}, written by version {wrote}, but this program \
+         reads format {latest}; use the version that wrote them, or a later one"
     )))
 }
 
-/// The line of a JSON object: with its checksum, and ended.
+/// Adds the checksum field and a newline to a JSON object.
 pub fn seal(text: &str) -> String {
     let open = text.strip_suffix('}').expect("a run is a JSON object");
     format!("{open},\"sum\":\"{}\"}}\n", short_hash(text.as_bytes()))
 }
 
-/// The seed and the object of a line, if it is whole.
+/// Verifies and removes the checksum of a line. Returns its seed and JSON object, or `None` if it
+/// is corrupt.
 pub fn unseal(line: &str) -> Option<(u64, String)> {
     let (open, tail) = line.rsplit_once(",\"sum\":\"")?;
-    // Of just its size: a million of them may be held.
+    // `concat` allocates the exact size, which matters because a million lines may be in memory.
     let text = [open, "}"].concat();
     if tail.strip_suffix("\"}")? != short_hash(text.as_bytes()) {
         return None;
@@ -207,13 +217,15 @@ pub fn unseal(line: &str) -> Option<(u64, String)> {
     Some((seed, text))
 }
 
-/// Whole lines by seed, and how many were damaged. A line without its end was cut short.
+/// Returns the valid lines by seed, and the number of corrupt lines. A line without a newline
+/// counts as truncated.
 pub(crate) fn parse(bytes: &[u8]) -> (Lines, usize) {
     let (lines, damaged) = whole_lines(bytes, Some);
     (lines.into_iter().collect(), damaged)
 }
 
-/// What a reader makes of each whole line, a seed and an object, and how many lines were damaged.
+/// Passes the seed and JSON object of each valid line to `read`. Returns the results, and the
+/// number of lines that were corrupt or that `read` rejected.
 pub fn whole_lines<T>(bytes: &[u8], read: impl Fn((u64, String)) -> Option<T>) -> (Vec<T>, usize) {
     let mut lines = Vec::new();
     let mut damaged = 0;
@@ -244,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn tidying_leaves_each_whole_line_once_and_in_order() {
+    fn compact_leaves_each_valid_line_once_in_seed_order() {
         let dir = std::env::temp_dir().join(format!("wavetank-tidy-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let mut ledger = ResultFile::begin(&dir, lock(&dir).unwrap(), &json!({}), "").unwrap();
@@ -262,14 +274,14 @@ mod tests {
     }
 
     #[test]
-    fn lines_may_have_been_given_other_ends() {
+    fn crlf_line_endings_are_accepted() {
         let text = whole(&sample(3));
         assert_eq!(parse(text.replace('\n', "\r\n").as_bytes()), (sample(3), 0));
     }
 
     proptest! {
         #[test]
-        fn a_cut_tail_costs_one_line(seeds in 1u64..20, cut in any::<prop::sample::Index>()) {
+        fn truncation_loses_at_most_one_line(seeds in 1u64..20, cut in any::<prop::sample::Index>()) {
             let lines = sample(seeds);
             let text = whole(&lines);
             let bytes = &text.as_bytes()[..cut.index(text.len())];
@@ -280,7 +292,7 @@ mod tests {
         }
 
         #[test]
-        fn a_flipped_bit_is_noticed(at in any::<prop::sample::Index>(), bit in 0u32..8) {
+        fn flipped_bit_is_detected(at in any::<prop::sample::Index>(), bit in 0u32..8) {
             let lines = sample(5);
             let mut bytes = whole(&lines).into_bytes();
             let at = at.index(bytes.len());
@@ -291,7 +303,7 @@ mod tests {
         }
 
         #[test]
-        fn no_file_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn parsing_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = parse(&bytes);
         }
     }

@@ -1,7 +1,9 @@
-//! Which seeds a sweep is about: a half-open range, or one shard of it. Shard i of n holds the seeds that
-//! leave the remainder i - 1 when divided by n, so shards of any range are alike in size and in what they
-//! meet, and a longer range adds seeds to a shard and moves none. Left out: contiguous shards, which would
-//! change with every other end of the range.
+//! The set of seeds in a sweep: a half-open range, or one shard of it.
+//!
+//! Shard i of n has the seeds for which `seed % n == i - 1`. The shards of any range are therefore
+//! similar in size and in content, and extending the range never moves a seed to another shard.
+//!
+//! Not supported: contiguous shards, which would change whenever the end of the range does.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,20 +12,20 @@ use std::sync::Arc;
 
 use seed::registry::unknown;
 
-/// Shards at most.
+/// The maximum number of shards.
 const SHARDS_MAX: u64 = 10_000;
 
-/// One of several machines that share a sweep.
+/// One part of a sweep that is split across several machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Shard {
-    /// Which one, from 1.
+    /// The index of this shard, starting at 1.
     pub number: u64,
-    /// Of how many.
+    /// The total number of shards.
     pub of: u64,
 }
 
-/// The whole sweep is its only shard.
+/// The default is a single shard that covers the whole sweep.
 impl Default for Shard {
     fn default() -> Shard {
         Shard { number: 1, of: 1 }
@@ -44,7 +46,7 @@ pub struct Seeds {
     pub range: Range<u64>,
     /// The shard.
     pub shard: Shard,
-    /// These alone, where a file lists them; all are in the range and of the shard.
+    /// The explicit seeds, if they come from a file. All of them are in the range and the shard.
     pub listed: Option<Arc<BTreeSet<u64>>>,
 }
 
@@ -65,13 +67,13 @@ impl fmt::Display for Seeds {
 }
 
 impl Seeds {
-    /// A shard of a range.
+    /// Returns the seeds of `range` that belong to `shard`.
     pub fn of(range: Range<u64>, shard: Shard) -> Seeds {
         Seeds { range, shard, listed: None }
     }
 
-    /// A shard of the seeds that a text lists for a scenario: a seed on each line, with the scenario's name
-    /// behind it or none. An error has the number of its line.
+    /// Parses a seed list, and returns the seeds for `scenario` that belong to `shard`. Each line
+    /// has a seed, optionally followed by a scenario name. Errors start with the line number.
     pub(crate) fn listed(text: &str, scenario: &str, shard: Shard) -> Result<Seeds, String> {
         let mut all = BTreeSet::new();
         for (number, line) in (1..).zip(text.lines()) {
@@ -80,7 +82,10 @@ impl Seeds {
             let seed = self::seed(seed).map_err(|why| format!("{number}: {why}"))?;
             let name = words.next();
             if seed == u64::MAX || name.is_some_and(|name| name.parse::<u64>().is_ok()) {
-                return Err(format!("{number}: a line has one seed, below {}", u64::MAX));
+                return Err(format!(
+                    "{number}: expected one seed per line, with a value below {}",
+                    u64::MAX
+                ));
             }
             all.extend(name.is_none_or(|name| name == scenario).then_some(seed));
         }
@@ -89,7 +94,7 @@ impl Seeds {
         Ok(Seeds { range, shard, listed: Some(Arc::new(all)) })
     }
 
-    /// The first seed that is not below `from`.
+    /// Returns the first seed that is at least `from`.
     pub fn next(&self, from: u64) -> Option<u64> {
         if let Some(listed) = &self.listed {
             return listed.range(from..).next().copied();
@@ -100,12 +105,12 @@ impl Seeds {
         from.checked_add(ahead).filter(|seed| *seed < self.range.end)
     }
 
-    /// Whether it is one of them.
+    /// Whether the set contains `seed`.
     pub fn contains(&self, seed: u64) -> bool {
         self.next(seed) == Some(seed)
     }
 
-    /// How many there are.
+    /// The number of seeds in the set.
     pub fn count(&self) -> u64 {
         if let Some(listed) = &self.listed {
             return listed.len() as u64;
@@ -115,10 +120,12 @@ impl Seeds {
     }
 }
 
-/// Compares the scenario names in a seed list with the scenarios that are `swept` and those that are
-/// `known`. It is an error if the list names a scenario that does not exist and has no seed for a swept one.
-/// Otherwise the result may be a warning about lines that are skipped: one list often serves a job for each
-/// scenario. Both begin with a line number.
+/// Checks the scenario names in a seed list against the scenarios being `swept` and those that are
+/// `known`.
+///
+/// It is an error if the list names a scenario that does not exist, and has no seed for a swept
+/// one. Otherwise skipped lines cause at most a warning, because one list is often shared by a job
+/// per scenario. Errors and warnings start with a line number.
 pub(crate) fn check_names(
     text: &str,
     swept: &[String],
@@ -142,14 +149,15 @@ pub(crate) fn check_names(
     match (misspelt, others.first()) {
         (Some(misspelt), _) if !any_swept => Err(misspelt),
         (None, Some((number, name))) if !any_swept => Ok(Some(format!(
-            "{number}: this seed is for `{name}`, and no line is for `{}`; `sweep all` runs all listed seeds",
+            "{number}: this seed is for `{name}`, and the list has no seed for `{}`; use `sweep \
+             all` to run all listed seeds",
             swept.join("`, `")
         ))),
         (misspelt, _) => Ok(misspelt),
     }
 }
 
-/// The seed that was asked for, else that of the environment, else 0.
+/// Returns the given seed, or else `MADSIM_TEST_SEED`, or else 0.
 pub(crate) fn seed_or_default(given: Option<u64>) -> Result<u64, String> {
     match (given, std::env::var("MADSIM_TEST_SEED")) {
         (Some(seed), _) => Ok(seed),
@@ -166,34 +174,39 @@ pub fn seed(text: &str) -> Result<u64, String> {
         Some(hex) => u64::from_str_radix(hex, 16),
         None => clean.parse(),
     };
-    parsed.map_err(|_| format!("`{text}` is not a seed: a whole number from 0 to {}", u64::MAX))
+    parsed
+        .map_err(|_| format!("`{text}` is not a seed; expected an integer from 0 to {}", u64::MAX))
 }
 
 /// Parses `A..B`, half-open.
 pub fn seeds(text: &str) -> Result<Range<u64>, String> {
     let Some((from, to)) = text.split_once("..") else {
-        return Err(format!("`{text}` is not a range of seeds; write for example 0..200"));
+        return Err(format!("`{text}` is not a range of seeds; expected A..B, such as 0..200"));
     };
     if to.starts_with('=') {
-        return Err("seeds are half-open: A..B runs A up to but not including B".to_string());
+        return Err(
+            "inclusive seed ranges are not supported; use the half-open A..B, which excludes B"
+                .to_string(),
+        );
     }
     let from = seed(from)?;
     let to = seed(to)?;
     if from >= to {
-        return Err(format!("{from}..{to} holds no seed; B must be greater than A"));
+        return Err(format!(
+            "the seed range {from}..{to} is empty; the end must be greater than the start"
+        ));
     }
     Ok(from..to)
 }
 
 /// Parses `1/4`.
 pub fn shard(text: &str) -> Result<Shard, String> {
-    let wrong =
-        || format!("`{text}` is not a shard; write I/N with I from 1 to N, for example 1/4");
+    let wrong = || format!("`{text}` is not a shard; expected I/N with I from 1 to N, such as 1/4");
     let (number, of) = text.split_once('/').ok_or_else(wrong)?;
     let number: u64 = number.trim().parse().map_err(|_| wrong())?;
     let of: u64 = of.trim().parse().map_err(|_| wrong())?;
     if of > SHARDS_MAX {
-        return Err(format!("{of} shards; there may be {SHARDS_MAX}"));
+        return Err(format!("too many shards: {of}; the maximum is {SHARDS_MAX}"));
     }
     if number == 0 || number > of { Err(wrong()) } else { Ok(Shard { number, of }) }
 }
@@ -215,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_lists_seeds_of_one_scenario_or_of_any() {
+    fn seed_list_is_filtered_by_scenario() {
         let listed = |text| Seeds::listed(text, "swarm", Shard::default());
         let seeds = listed("# failed\r\n61 swarm\r\n\r\n 7\n9 other\n0x10 # old\n7\n").unwrap();
         assert_eq!((all(&seeds), seeds.count(), seeds.contains(8)), (vec![7, 16, 61], 3, false));
@@ -225,12 +238,12 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_names_no_scenario_is_refused() {
+    fn unknown_scenario_in_seed_list_is_reported() {
         let check = |text| check_names(text, &["tiny".into()], &["swarm".into()]);
         assert_eq!(check("# none failed\n"), Ok(None));
         assert_eq!(check("3 swarm\n4 tiny\n"), Ok(None));
         assert_eq!(check("3 swarm\n4\n"), Ok(None));
-        let misspelt = "2: no scenario `tniy`; did you mean `tiny`?".to_string();
+        let misspelt = "2: unknown scenario `tniy`; did you mean `tiny`?".to_string();
         assert_eq!(check("3 swarm\n5 tniy\n"), Err(misspelt.clone()));
         assert_eq!(check("3 tiny\n5 tniy\n"), Ok(Some(misspelt)));
         assert!(check("\n3 swarm\n").unwrap().unwrap().starts_with("2: this seed is for `swarm`"));
@@ -250,7 +263,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn shards_share_a_range_and_nothing_else(from in 0u64..99, len in 1u64..99, of in 1u64..9) {
+        fn shards_partition_the_range(from in 0u64..99, len in 1u64..99, of in 1u64..9) {
             let range = from..from + len;
             let mut union = Vec::new();
             for number in 1..=of {
@@ -265,7 +278,7 @@ mod tests {
         }
 
         #[test]
-        fn the_last_seeds_there_are(number in 1u64..5) {
+        fn shards_near_u64_max_do_not_overflow(number in 1u64..5) {
             let seeds = Seeds::of(u64::MAX - 9..u64::MAX, Shard { number, of: 4 });
             prop_assert_eq!(all(&seeds).len() as u64, seeds.count());
         }

@@ -7,10 +7,11 @@ use crate::session::Session;
 use crate::worker::{WORKER_NAME, child};
 use crate::{study, sweep};
 
-/// Runs seeds if this process was started as a worker, and returns `None` at once if it was not.
+/// Runs seeds if this process was started as a worker. Otherwise returns `None` immediately.
 ///
-/// A program that runs a study, or a sweep with [`Isolation::Processes`](sweep::Isolation::Processes), starts
-/// itself again as its workers, so its `main` has to call this first, and to exit if it returns `Some`.
+/// A program that runs a study, or a sweep with
+/// [`Isolation::Processes`](sweep::Isolation::Processes), spawns its own executable as the workers.
+/// Its `main` must therefore call this function first, and exit if it returns `Some`.
 pub fn serve_if_worker(session: &Session) -> Option<Result<(), Error>> {
     let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
     let [name, command, subject, memory, rest @ ..] = args.as_slice() else { return None };

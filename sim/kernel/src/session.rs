@@ -1,5 +1,5 @@
-//! A [`Session`] turns names into things that can run: scenarios, plans and run options. Names are checked
-//! before the first run, so a typo is a usage error with a suggestion and not the failure of every seed.
+//! A [`Session`] resolves names to scenarios, plans and run options. Names are validated before the
+//! first run, so a typo gives one usage error with a suggestion instead of failing every seed.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,65 +19,68 @@ use crate::error::{Error, join};
 use crate::library::Library;
 use crate::seeds::seed_or_default;
 
-/// The registry, the scenario library, and where diagnostics go.
+/// The registry, the scenario library, and the sink for diagnostics.
 pub struct Session {
-    /// All words.
+    /// The available nodes, workloads, faults and checks.
     pub registry: &'static Registry,
-    /// All scenarios.
+    /// The available scenarios, profiles and studies.
     pub library: Library,
     pub(crate) notes: fn(&str),
 }
 
 impl Session {
-    /// Looks for scenarios from the current folder upwards.
+    /// Creates a session for the project that contains the current directory, searching upwards.
     pub fn new(registry: &'static Registry) -> Session {
         Session { registry, library: Library::find(registry), notes: |_| {} }
     }
 
-    /// Sends diagnostics, and whatever worker processes print, to `notes`. By default they are dropped.
+    /// Sends diagnostics and the output of worker processes to `notes`. By default they are
+    /// dropped.
     pub fn with_notes(self, notes: fn(&str)) -> Session {
         Session { notes, ..self }
     }
 
-    /// Reports a diagnostic: one or more whole lines.
+    /// Reports a diagnostic, which must consist of complete lines.
     pub fn note(&self, text: &str) {
         (self.notes)(text);
     }
 
-    /// The project's folder, or the current one.
+    /// The project root, or the current directory outside a project.
     pub fn root(&self) -> PathBuf {
         self.library.root().map_or_else(|| PathBuf::from("."), Path::to_path_buf)
     }
 
-    /// Where something is kept that nobody gave a place: where `WAVETANK_STATE` says, else in the project's
-    /// `target`, else with what this user's other programs keep. Never in the folder that it is called in.
+    /// Returns the default location for the generated files `subdir`. It is in `WAVETANK_STATE` if
+    /// that is set, or else in the project's `target`, or else in the user's XDG state directory.
+    /// New state is never created in the current directory.
     pub fn state(&self, what: &str) -> PathBuf {
         let said = |name| std::env::var_os(name).filter(|said| !said.is_empty()).map(PathBuf::from);
         let project = || self.library.root().map(|root| root.join("target"));
         let users = || {
             let home = || std::env::home_dir().map(|home| home.join(".local/state"));
-            // By its rules a path that depends on where one stands does not count.
+            // The XDG specification requires relative paths to be ignored.
             let state = said("XDG_STATE_HOME").filter(|dir| dir.is_absolute()).or_else(home);
             state.unwrap_or_else(std::env::temp_dir).join("wavetank")
         };
         let told = said("WAVETANK_STATE").and_then(|dir| std::path::absolute(dir).ok());
-        // The release kept it where it was called in; what was begun there goes on.
+        // The released version stored state in `./target`. Keep using it if it exists, so that
+        // sweeps can resume.
         let begun = || Some(PathBuf::from("target")).filter(|dir| dir.join(what).is_dir());
         told.or_else(project).or_else(begun).unwrap_or_else(users).join(what)
     }
 
-    /// A scenario with values from the command line.
+    /// Loads a scenario by name or path, and applies the `--set` values to it.
     pub fn scenario(&self, name: &str, sets: &[(String, String)]) -> Result<Arc<Scenario>, Error> {
         Ok(Arc::new(self.library.load(name, sets)?))
     }
 
-    /// The cure of a scenario, if it names one.
+    /// Loads the scenario's fix (`shows.cure`), if it names one.
     pub fn cure(&self, scenario: &Scenario) -> Result<Option<Arc<Scenario>>, Error> {
         let cure = scenario.shows.as_ref().and_then(|s| s.cure.as_deref());
         cure.map(|name| self.scenario(name, &[])).transpose()
     }
 
-    /// Whether the scenario, which was asked for by this name or path, is the `cure` of the one it is `like`.
+    /// Whether `scenario`, loaded as `name_or_path`, is the fix of the scenario that it is `like`.
     pub fn is_cure(&self, asked: &str, scenario: &Scenario) -> bool {
         let like = &scenario.head.like.0;
         let file = if is_toml(like) { like.clone() } else { format!("{like}.toml") };
@@ -92,8 +95,8 @@ impl Session {
             && cure.is_ok_and(|cure| cure.is_some_and(|cure| cure.name == scenario.name))
     }
 
-    /// Options of a run with these changes. Without a seed that was typed, it is the plan's, else that of
-    /// the environment, else 0.
+    /// Builds the options for a run with these changes. If `seed` is `None`, uses the plan's seed,
+    /// or else `MADSIM_TEST_SEED`, or else 0.
     pub fn options(
         &self,
         scenario: &Scenario,
@@ -101,13 +104,16 @@ impl Session {
         changes: &Changes,
         trace: Trace,
     ) -> Result<Options, Error> {
-        let node = self.registry.node(&scenario.cluster.node.0).expect("resolved");
+        let node = self
+            .registry
+            .node(&scenario.cluster.node.0)
+            .expect("the node was validated when the scenario was loaded");
         for word in &changes.plants {
             let plants = node.plants.iter().map(|p| p.0);
-            known(word, plants, &format!("node `{}` has no plant", node.word))?;
+            known(word, plants, &format!("node `{}` has no injected bug", node.word))?;
         }
         for word in &changes.mute {
-            known(word, self.registry.checks.iter().map(|c| c.word), "there is no check")?;
+            known(word, self.registry.checks.iter().map(|c| c.word), "unknown check")?;
         }
         let plan = changes.plan.as_deref().map(|path| self.plan(path, scenario)).transpose()?;
         if let Some(expect) = plan.as_ref().and_then(|plan| plan.expect.as_ref()) {
@@ -127,7 +133,7 @@ impl Session {
         })
     }
 
-    /// A plan file, which must be of this scenario if it says of which it is.
+    /// Reads a plan file. It is an error if the plan names a different scenario.
     pub fn plan(&self, path: &Path, scenario: &Scenario) -> Result<Plan, Error> {
         let name = path.display().to_string();
         let text = text::read(path)?;
@@ -135,15 +141,16 @@ impl Session {
         let plan = plan.map_err(|p| Error::data(join(&p)))?;
         match &plan.scenario {
             Some(of) if *of != scenario.name => Err(Error::data(format!(
-                "{name}: plan.scenario: this is a plan of `{of}`, not of `{}`",
+                "{name}: plan.scenario: the plan is for scenario `{of}`, not `{}`",
                 scenario.name
             ))),
             _ => Ok(plan),
         }
     }
 
-    /// Checks that the scenario's `measure.columns` name existing metrics: those of a run that reached its
-    /// end, and those of the registry, which a run reports only if their event occurred.
+    /// Checks that the scenario's `measure.columns` name existing metrics. These are the metrics of
+    /// a completed run, plus those in the registry, which a run reports only if their event
+    /// occurred.
     pub fn check_columns(&self, scenario: &Scenario, outcome: &Outcome) -> Result<(), Error> {
         if outcome.verdict == Verdict::Fail {
             return Ok(());
@@ -151,7 +158,7 @@ impl Session {
         let measured = outcome.measures.iter().map(|m| m.name);
         let registered = self.registry.measures.iter().map(|(name, _)| *name);
         let names: BTreeSet<&str> = measured.chain(registered).collect();
-        let complaint = format!("{}: measure.columns: no measure", scenario.name);
+        let complaint = format!("{}: measure.columns: unknown metric", scenario.name);
         for name in &scenario.columns {
             known(name, names.iter().copied(), &complaint).map_err(|e| Error::data(e.text))?;
         }
@@ -159,7 +166,8 @@ impl Session {
     }
 }
 
-/// Refuses a word that is not among those there are.
+/// Returns a usage error unless `name` is one of `names`. The error starts with `message`, and
+/// suggests alternatives.
 pub fn known<'a>(
     word: &str,
     words: impl IntoIterator<Item = &'a str>,
@@ -171,8 +179,8 @@ pub fn known<'a>(
     }
     let hint = match nearest(word, words.iter().copied()) {
         Some(near) => format!("; did you mean `{near}`?"),
-        None if words.is_empty() => "; there are none".to_string(),
-        None => format!("; there are: {}", words.join(", ")),
+        None if words.is_empty() => "; none are defined".to_string(),
+        None => format!("; expected one of: {}", words.join(", ")),
     };
     Err(Error::usage(format!("{complaint} `{word}`{hint}")))
 }
@@ -184,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_words_name_the_nearest() {
+    fn unknown_name_suggests_the_closest_match() {
         let error = known("vote_befor_fsync", ["vote_before_fsync"], "no plant").unwrap_err();
         assert_eq!(error.code, exit::USAGE);
         assert!(error.text.contains("did you mean `vote_before_fsync`?"), "{}", error.text);

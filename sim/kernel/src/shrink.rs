@@ -1,7 +1,7 @@
-//! Shrinking: from a plan that fails to the smallest one found that fails in the same way.
+//! Shrinks a failing plan to the smallest one found that fails in the same way.
 //!
-//! [`Shrinker`] shrinks a seed on all CPUs. [`shrink`] is the search strategy alone, which leaves running
-//! the candidates to a [`Judge`].
+//! [`Shrinker`] shrinks a seed on all CPUs. [`shrink`] is only the search strategy, and delegates
+//! running the candidates to a [`Judge`].
 
 mod search;
 mod strategy;

@@ -15,21 +15,22 @@ use crate::session::Session;
 use crate::text::toml_string;
 
 const DEFAULT: &str = include_str!("storm/default.toml");
-/// The comments in `default.toml` that start all of its faults, and those that need several hosts.
+/// The comments in `default.toml` that mark the start of all faults, and of the faults that need
+/// several hosts.
 const ALL_FAULTS: &str = "# Faults on any number of hosts.";
 const CLUSTER_FAULTS: &str = "# Faults between two or more hosts.";
-/// The time from boot to the first request, as `default.toml` assumes it.
+/// The time from boot to the first request. `default.toml` assumes this value.
 const CLIENT_DELAY: Duration = Duration::from_secs(1);
 
 /// A protocol that the built-in clients speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Protocol {
-    /// SET and GET.
+    /// The Redis commands `SET` and `GET`.
     Redis,
-    /// set and get.
+    /// The memcached commands `set` and `get`.
     Memcached,
-    /// PUT /KEY with the value as body, and GET /KEY.
+    /// `PUT /KEY` with the value as the body, and `GET /KEY`.
     Http,
 }
 
@@ -41,7 +42,7 @@ pub struct Storm {
     command: Vec<String>,
     /// The number of hosts.
     pub hosts: u64,
-    /// The command of all hosts but the first, if it differs.
+    /// The command for all hosts except the first, if it differs.
     pub others: Option<String>,
     /// Environment variables, as `NAME=VALUE`.
     pub env: Vec<String>,
@@ -49,9 +50,9 @@ pub struct Storm {
     pub files: Vec<String>,
     /// Whether fsync guarantees only what POSIX requires, and not what ext4 does.
     pub posix_journal: bool,
-    /// The protocol of the built-in clients; by default it follows from the program's name.
+    /// The protocol of the built-in clients. By default it is inferred from the program's name.
     pub speaks: Option<Protocol>,
-    /// The program's port; by default it follows from its name or its arguments.
+    /// The program's port. By default it is inferred from the program's name or arguments.
     pub port: Option<u16>,
     /// A command that replaces the built-in clients.
     pub client: Option<String>,
@@ -67,12 +68,12 @@ pub struct Storm {
     pub check_settings: Vec<(&'static str, String)>,
 }
 
-/// A server that is known by name.
+/// The defaults for a well-known server, which is recognised by its program name.
 struct Known {
     name: &'static str,
     speaks: Protocol,
     port: u16,
-    /// An option that it needs before it serves other hosts, with its value.
+    /// A flag and value that the server needs to accept connections from other hosts.
     option: Option<[&'static str; 2]>,
 }
 
@@ -104,13 +105,13 @@ impl Storm {
         }
     }
 
-    /// Checks that the program exists, and writes the scenario to `path` or to the session's state directory.
-    /// Returns the file's path, as [`Session::scenario`] takes it.
+    /// Checks that the program exists, and writes the scenario to `path` or to the session's state
+    /// directory. Returns the file's path in the form that [`Session::scenario`] accepts.
     pub fn save(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
         programs::find(&quoted(&self.command[0])).map_err(Error::data)?;
         self.placeholder_notes().iter().for_each(|note| session.note(note));
         if self.others.is_some() && self.hosts == 1 {
-            session.note("note: --others has no effect on one host; add --hosts\n");
+            session.note("note: --others has no effect with a single host; add --hosts\n");
         }
         let text = self.scenario()?;
         let path = match path {
@@ -119,7 +120,8 @@ impl Storm {
                 let directory = session.state("storms");
                 std::fs::create_dir_all(&directory)
                     .map_err(|error| Error::io(&directory, &error))?;
-                // Outside a project, all storms share one directory. The hash keeps a printed command valid.
+                // Outside a project, all storms share one directory. The hash suffix stops a later
+                // storm from overwriting a file that a printed command refers to.
                 let mark = match session.library.root() {
                     Some(_) => String::new(),
                     None => format!("-{}", &short_hash(text.as_bytes())[..8]),
@@ -140,7 +142,7 @@ impl Storm {
         KNOWN.iter().find(|known| known.name == self.name())
     }
 
-    /// A note for each word that looks like a mistyped placeholder.
+    /// Returns a note for each `{name}` in the commands that looks like a mistyped placeholder.
     fn placeholder_notes(&self) -> Vec<String> {
         let known = ["id", "host", "hosts", "peers", "here"];
         let braced =
@@ -149,7 +151,8 @@ impl Storm {
         let note = |word: &str| {
             let near = nearest(word, known).filter(|_| !known.contains(&word))?;
             Some(format!(
-                "note: `{{{word}}}` reaches the program as it is; `{{{near}}}` is known\n"
+                "note: `{{{word}}}` is not a placeholder, and is passed to the program \
+                 unchanged; did you mean `{{{near}}}`?\n"
             ))
         };
         words.filter_map(note).collect()
@@ -163,7 +166,7 @@ impl Storm {
         let faults = end.and_then(|end| DEFAULT.split_once(end)).map_or(DEFAULT, |(kept, _)| kept);
         Ok(format!(
             "title = {}\nduration = \"{duration}\"\n{}\n\n{}\n{}\n{}",
-            toml_string(&format!("{} in the stock storm", self.name())),
+            toml_string(&format!("{} under the default storm faults", self.name())),
             faults.replace("{duration}", &duration).trim_end(),
             self.cluster(),
             self.workload()?,
@@ -207,7 +210,7 @@ impl Storm {
         };
         let clients = self.clients.unwrap_or(if self.client.is_some() { 1 } else { 4 });
         let delay = host::unit::show(CLIENT_DELAY);
-        // The count is as many as there is time for.
+        // The count is effectively unlimited: clients run until the load phase ends.
         Ok(format!(
             "[[workload]]\n{own}clients = {clients}\ndelay = \"{delay}\"\ncount = 1000000\n"
         ))
@@ -229,16 +232,18 @@ impl Storm {
         match (speaks, port) {
             (Some(speaks), Some(port)) => Ok((speaks, port)),
             (None, _) => Err(Error::usage(format!(
-                "what does `{}` speak? Say `--speaks redis`, `memcached` or `http`, or give a client of your \
-                 own: `--client COMMAND`",
+                "cannot infer the protocol of `{}`; pass `--speaks redis`, `memcached` or \
+                 `http`, or supply a client with `--client COMMAND`",
                 self.name()
             ))),
-            (_, None) => Err(Error::usage("on which port does it listen? Say `--port`")),
+            (_, None) => Err(Error::usage(
+                "cannot infer the port that the program listens on; pass `--port`",
+            )),
         }
     }
 }
 
-/// A line of TOML for each value that is not empty.
+/// Formats a TOML assignment for each non-empty value.
 fn assignments(settings: &[(&str, String)]) -> String {
     let set = settings.iter().filter(|(_, value)| !value.is_empty());
     set.map(|(key, value)| format!("{key} = {}\n", toml_string(value))).collect()

@@ -1,17 +1,24 @@
-//! A study: one question, asked of a scenario under many settings. Its file names the scenario, the
-//! parameters with the keys that take their values, and what to measure; every cell is the scenario with
-//! some keys set, and runs the same seeds. As draws are named and keyed, a seed brings the same load and the
-//! same weather to every cell: common random numbers, so that cells are compared in pairs (`statistics`).
+//! Studies: the same seeds of a scenario, run under many combinations of settings.
 //!
-//! A grid has all combinations of the parameters' values, the first parameter slowest; a list names its
-//! cells one by one (`design`). `[[constraint]]` lines bound means, `[pareto]` says what is to be small,
-//! `[recommend]` what decides among the cells that keep the bounds (`advice`), `[turns]` asks on which
-//! parameters it depends whether a bound is kept (`turns`), `[map]` says what is drawn.
+//! A study file names the scenario, the parameters with the keys that they set, and the metrics.
+//! Each *cell* is the scenario with one combination of parameter values. Random streams are named
+//! and keyed, so a seed gives every cell the same workload and latency jitter. These common random
+//! numbers allow paired comparisons of cells (`statistics`).
 //!
-//! [`StudyRunner`] runs the cells in worker processes. Every finished run is stored at once, so running an
-//! interrupted study again continues it, with the same result as an uninterrupted one. Runs that a safety
-//! violation, a panic, a limit or the death of their worker cut short are left out of the numbers and decide
-//! the exit code. A run that is not shown, not recovered in time or vacuous counts as a measurement.
+//! A grid has all combinations of the values, with the first parameter varying slowest. A list
+//! names its cells individually (`design`). The other tables are:
+//!
+//! - `[[constraint]]` bounds the mean of a column.
+//! - `[pareto]` lists the columns to minimise.
+//! - `[recommend]` chooses among the cells that meet the constraints (`advice`).
+//! - `[turns]` finds the parameters that decide whether a bound is met (`turns`).
+//! - `[map]` defines a heat map.
+//!
+//! [`StudyRunner`] runs the cells in worker processes. Each finished run is stored immediately, so
+//! rerunning an interrupted study resumes it, with the same result as an uninterrupted one. Runs
+//! that end early through a safety violation, a panic, a limit or a worker crash are excluded from
+//! the statistics, and determine the exit code. A run that lacks its symptoms, does not recover in
+//! time or is vacuous still counts as a measurement.
 //!
 //! Not supported: adaptive designs.
 

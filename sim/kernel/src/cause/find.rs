@@ -20,13 +20,14 @@ use crate::shrink::Failure;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct CauseConfig {
-    /// Branches from each instant.
+    /// The number of branches to run from each instant.
     pub branches: u64,
-    /// Instants of each ladder.
+    /// The number of instants to measure in each round.
     pub rungs: u64,
-    /// Ladders; each after the first refines the knee of the one before.
+    /// The number of rounds. Each round after the first subdivides the interval in which the
+    /// failure rate rose most.
     pub rounds: u64,
-    /// Wall time after which no further instant is measured.
+    /// The wall-clock time after which no further instant is measured.
     pub budget: Duration,
 }
 
@@ -49,9 +50,9 @@ impl CauseConfig {
 pub struct CauseResult {
     /// The violated check.
     pub check: String,
-    /// When it was violated.
+    /// The virtual time of the violation.
     pub violated_at: Time,
-    /// The measured instants, in order of time.
+    /// The measured instants, in time order.
     pub ladder: Vec<Rung>,
     /// Why the search ended early, if it did.
     pub stopped: Option<Stopped>,
@@ -67,8 +68,9 @@ pub enum Stopped {
     OutOfTime(Duration),
 }
 
-/// Measures the ladder of `outcome`, a run under `options`; `None` if the run violates no check. `progress`
-/// receives the number of instants measured so far.
+/// Searches for the instant at which the failure of `outcome`, a run under `options`, became
+/// inevitable. Returns `None` if the run violated no check. `progress` receives the number of
+/// instants measured so far.
 pub fn find(
     session: &Session,
     scenario: &Arc<Scenario>,
@@ -83,7 +85,8 @@ pub fn find(
         return Ok(None);
     };
     if options.plan.is_some() || options.branch.is_some() {
-        let text = "a cause is sought among the seed's own draws; leave --plan and --branch out";
+        let text = "cannot search for a cause with --plan or --branch, because the search varies the \
+             seed's own random choices; remove these flags";
         return Err(Error::usage(text));
     }
     let case = Case {

@@ -1,12 +1,19 @@
-//! From which instant on a failure is inevitable. A failing run is taken up to an instant and everything
-//! after it is drawn anew, many times; the share of those branches that fail in the same way is how much of
-//! the failure had been decided by then. Over a ladder of instants that share climbs from the rate of any
-//! seed to one, and where it climbs most steeply, the knee, is what decided it. A climb counts if the
-//! intervals of the two rungs do not overlap; what is less may be chance, and then no instant decides.
+//! Estimates the instant from which a failure is inevitable.
 //!
-//! A ladder is refined between the two rungs with the greatest step, until they are close or the rungs are
-//! spent. Left out: causes that lie in the seed's configuration or before the load, which show as a share
-//! that is high from the first rung on. Source: statistical fault localisation; Antithesis' bug likelihood.
+//! A failing run is replayed up to an instant and continued with fresh randomness, many times. The
+//! fraction of these branches that fail in the same way shows how far the failure was already
+//! decided. A series of such instants is a *ladder*, and each instant is a *rung*. Along the
+//! ladder, the fraction rises from the failure rate of an arbitrary seed to 1. The steepest rise,
+//! the *knee*, contains the deciding events. A rise counts only if the confidence intervals of its
+//! two rungs do not overlap. A smaller one may be noise, and then there is no knee.
+//!
+//! The ladder is refined between the two rungs of the knee, until they are close together or no
+//! rounds remain.
+//!
+//! Not supported: locating causes in the seed's configuration or before the load phase. They appear
+//! as a fraction that is high from the first rung.
+//!
+//! Sources: statistical fault localisation; Antithesis' bug likelihood.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -18,45 +25,46 @@ use seed::registry::Registry;
 use seed::run::{Options, run};
 use seed::scenario::Scenario;
 
-/// Rungs closer than this are not refined.
+/// The search ends once the two rungs of the knee are closer than this.
 const CLOSE_NS: Time = 500_000;
 
 /// A failing run to explain.
 pub struct Case {
-    /// The scenario.
+    /// The scenario of the failing run.
     pub scenario: Arc<Scenario>,
-    /// The vocabulary.
+    /// The available nodes, workloads, faults and checks.
     pub registry: &'static Registry,
-    /// Options of the failing run.
+    /// The options of the failing run.
     pub options: Options,
-    /// How it fails.
+    /// The failure that a branch must reproduce to count as failed.
     pub kind: Failure,
-    /// Branches for each rung.
+    /// The number of branches to run from each instant.
     pub branches: u64,
-    /// Runs at a time.
+    /// The number of concurrent runs.
     pub jobs: usize,
 }
 
-/// One instant of the ladder.
+/// An instant of a failing run, and how many of the branches that start there fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rung {
-    /// From here on everything is drawn anew.
+    /// The virtual time from which the branches use fresh randomness.
     pub at: Time,
-    /// Branches that failed in the same way, and all.
+    /// The number of branches that failed in the same way as the original run.
     pub failed: u64,
-    /// All branches.
+    /// The total number of branches.
     pub runs: u64,
 }
 
 impl Rung {
-    /// The share of branches that failed and its interval of 95 % (Wilson).
+    /// Returns the fraction of branches that failed, and the lower and upper bounds of its 95%
+    /// Wilson score interval.
     pub fn share(&self) -> (f64, f64, f64) {
         let (low, high) = wilson(self.failed, self.runs);
         (self.failed as f64 / self.runs.max(1) as f64, low, high)
     }
 }
 
-/// The interval of 95 % of a share (Wilson's score interval).
+/// Returns the 95% Wilson score interval for `hits` successes in `total` trials.
 pub fn wilson(hits: u64, all: u64) -> (f64, f64) {
     if all == 0 {
         return (0.0, 1.0);
@@ -67,21 +75,24 @@ pub fn wilson(hits: u64, all: u64) -> (f64, f64) {
     let middle = p + z * z / (2.0 * n);
     let half = z * (p * (1.0 - p) / n + z * z / (4.0 * n * n)).sqrt();
     let whole = 1.0 + z * z / n;
-    // At the ends the interval touches them; rounding must not say otherwise.
+    // The bounds are exactly 0 and 1 in the extreme cases, regardless of rounding errors.
     let low = if hits == 0 { 0.0 } else { (middle - half) / whole };
     let high = if hits == all { 1.0 } else { (middle + half) / whole };
     (low, high)
 }
 
-/// The two rungs between which it was decided, by index: of the neighbours whose intervals are apart those
-/// with the greatest step. Where the share climbs too gently for that, the closest rungs that are apart.
+/// Returns the indices of the two rungs between which the failure became inevitable.
+///
+/// Among adjacent rungs with disjoint confidence intervals, this is the pair with the greatest
+/// rise. If there are none because the rise is gradual, it is the closest pair of any rungs with
+/// disjoint intervals.
 pub fn knee(ladder: &[Rung]) -> Option<(usize, usize)> {
     let step = |(i, j): (usize, usize)| {
         let share = |r: &Rung| r.failed * 1_000_000 / r.runs.max(1);
         share(&ladder[j]).saturating_sub(share(&ladder[i]))
     };
     let apart = |(i, j): &(usize, usize)| ladder[*i].share().2 < ladder[*j].share().1;
-    // Of equal steps the last: what came before had not decided it.
+    // Ties go to the last rise, because the earlier ones had not made the failure inevitable.
     let neighbours = (1..ladder.len()).map(|j| (j - 1, j)).filter(apart);
     let steepest = neighbours.max_by_key(|pair| (step(*pair), *pair));
     let pairs = (0..ladder.len()).flat_map(|i| (i + 1..ladder.len()).map(move |j| (i, j)));
@@ -93,8 +104,9 @@ pub fn knee(ladder: &[Rung]) -> Option<(usize, usize)> {
     steepest.or_else(closest)
 }
 
-/// Climbs from `from` to `to` on so many evenly spaced rungs, and again between the two around the knee,
-/// `rounds` times in all. `on` is told of every rung; the ladder comes back in order of time.
+/// Measures evenly spaced instants across `span`, then repeats between the two rungs of the knee.
+/// `size` is the number of rungs per round and the number of rounds. Calls `on_rung` for each rung,
+/// and returns all rungs in time order.
 pub fn climb(
     case: &Case,
     span: (Time, Time),
@@ -114,7 +126,7 @@ pub struct Search {
     pub complete: bool,
 }
 
-/// Like [`climb`], and reports whether the search was stopped early.
+/// Like [`climb`], but also reports whether the search was stopped early.
 pub fn search(
     case: &Case,
     (from, to): (Time, Time),
@@ -170,13 +182,13 @@ fn measure(case: &Case, at: Time) -> Result<Rung, String> {
                             let same = kind.as_ref() == Some(&case.kind);
                             failed.fetch_add(usize::from(same), Ordering::Relaxed);
                         }
-                        Err(why) => *trouble.lock().expect("nobody panics with it") = Some(why),
+                        Err(why) => *trouble.lock().expect("the mutex is not poisoned") = Some(why),
                     }
                 }
             });
         }
     });
-    match trouble.into_inner().expect("nobody panics with it") {
+    match trouble.into_inner().expect("the mutex is not poisoned") {
         Some(why) => Err(why),
         None => Ok(Rung { at, failed: failed.into_inner() as u64, runs: case.branches }),
     }
@@ -194,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_knee_is_the_steepest_step_and_the_last_of_equals() {
+    fn knee_is_the_steepest_rise_and_ties_go_to_the_last() {
         assert_eq!(knee(&ladder(&[0, 1, 9, 10])), Some((1, 2)));
         assert_eq!(knee(&ladder(&[0, 10, 0, 10])), Some((2, 3)));
         assert_eq!(knee(&ladder(&[3, 3, 3])), None);
@@ -202,16 +214,16 @@ mod tests {
     }
 
     #[test]
-    fn a_step_that_may_be_chance_is_no_knee() {
+    fn insignificant_rise_is_not_a_knee() {
         assert_eq!(knee(&ladder(&[0, 1])), None);
         assert_eq!(knee(&ladder(&[0, 0, 3, 2, 4])), None);
-        assert_eq!(knee(&ladder(&[10, 0])), None, "a share that falls decides nothing");
-        // No two neighbours are apart; of those that are, the closest.
+        assert_eq!(knee(&ladder(&[10, 0])), None, "a falling failure rate is not a knee");
+        // No adjacent rungs have disjoint intervals, so the closest disjoint pair is chosen.
         assert_eq!(knee(&ladder(&[0, 0, 4, 8, 10])), Some((1, 3)));
     }
 
     #[test]
-    fn intervals_are_those_of_the_textbook() {
+    fn wilson_interval_matches_reference_values() {
         let (low, high) = wilson(5, 10);
         assert!((low - 0.2366).abs() < 1e-3 && (high - 0.7634).abs() < 1e-3, "{low} {high}");
         assert_eq!((wilson(0, 0), wilson(7, 7).1, wilson(0, 7).0), ((0.0, 1.0), 1.0, 0.0));
@@ -219,7 +231,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_share_lies_in_its_interval(all in 1u64..10_000, part in 0.0f64..=1.0) {
+        fn wilson_interval_contains_the_observed_fraction(all in 1u64..10_000, part in 0.0f64..=1.0) {
             let hits = (all as f64 * part) as u64;
             let (low, high) = wilson(hits, all);
             let share = hits as f64 / all as f64;

@@ -1,14 +1,20 @@
-//! When a figure of a report counts as met. A measure is taken over many seeds; its 5th and 95th percentile
-//! are the interval that the simulation predicts. The report's value must meet that interval, and the
-//! interval must be worth something: p95 at most four times p5. Where it does not, but our median is within a
-//! tenth of it and our seeds spread less than two real measurements would, it is close: more than the
-//! printed figure itself is worth nobody can ask for. A bound (`> 10s`) says less, so more is asked
-//! of it: 95 of 100 seeds must keep it. Of an order the medians must go the way the report's figures go,
-//! each pair of neighbours, and neither may lie in the other's interval: an order of chance is none.
+//! Decides whether a simulation reproduces a figure of a published report.
 //!
-//! Elasticity says how a row rests on a constant: the percent by which its median moves for one percent
-//! of the constant, from a run with less of it to a run with more. Left out: errors of the medians
-//! themselves. Quantiles are values that occurred (nearest rank).
+//! A metric is measured over many seeds, and [p5, p95] is the interval that the simulation
+//! predicts.
+//!
+//! - A value is `inside` if it overlaps that interval, and p95 is at most four times p5.
+//! - Otherwise it is `close` if the median is within 10% of it, and the seeds vary less than two
+//!   real measurements would. The published figure is no more precise than that.
+//! - A bound (`> 10s`) is a weaker statement, so the test is stricter: 95% of seeds must satisfy
+//!   it.
+//! - An ordering holds if each pair of adjacent medians is ordered like the report's figures, and
+//!   neither median is in the other's interval. This excludes orderings that arise by chance.
+//!
+//! Elasticity measures how much a row depends on a constant: the percentage change of its median
+//! for a 1% change of the constant. It is estimated from runs with a lower and a higher value.
+//!
+//! Quantiles use the nearest-rank method. Not modelled: the sampling error of the medians.
 
 use std::time::Duration;
 
@@ -19,53 +25,54 @@ use host::unit::{
     show_quantiles, show_rate, show_size, show_span,
 };
 
-/// The 95th percentile may be so many times the 5th.
+/// The maximum ratio of p95 to p5 for a useful prediction.
 const SPREAD_MAX: f64 = 4.0;
-/// Two measurements of one thing on one machine come out so far apart, as a share of either.
+/// The assumed relative difference between two real measurements of the same quantity on the same
+/// machine.
 const MEASURED_TWICE: f64 = 0.1;
 
-/// A quantile of sorted values: the least that so many percent of them do not exceed.
+/// Returns the smallest of the sorted values that at least `percent`% of them do not exceed.
 pub fn quantile<T>(sorted: &[T], percent: usize) -> Option<&T> {
     host::statistics::quantile(sorted, percent as u64 * 10_000)
 }
 
-/// A measure over many seeds.
+/// The distribution of a metric over many seeds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Spread {
-    /// One seed in twenty has no more.
+    /// The 5th percentile.
     pub p5: f64,
-    /// Half of the seeds have no more.
+    /// The median.
     pub p50: f64,
-    /// One seed in twenty has more.
+    /// The 95th percentile.
     pub p95: f64,
 }
 
 impl Spread {
-    /// Of the values of all seeds; `None` without any.
+    /// Computes the percentiles of one value per seed. Returns `None` if there are no values.
     pub fn of(mut values: Vec<f64>) -> Option<Spread> {
         values.sort_by(f64::total_cmp);
         let at = |percent| quantile(&values, percent).copied();
         Some(Spread { p5: at(5)?, p50: at(50)?, p95: at(95)? })
     }
 
-    /// The same for what is so many times as much.
+    /// Multiplies each percentile by `factor`.
     pub fn times(self, factor: f64) -> Spread {
         let Spread { p5, p50, p95 } = self;
         Spread { p5: p5 * factor, p50: p50 * factor, p95: p95 * factor }
     }
 
-    /// Whether a value lies between the two percentiles.
+    /// Whether `value` is in [p5, p95].
     fn covers(&self, value: f64) -> bool {
         (self.p5..=self.p95).contains(&value)
     }
 
-    /// Whether the seeds agree well enough to predict anything.
+    /// Whether the interval is narrow enough to be a prediction: p95 is at most four times p5.
     pub fn is_narrow(&self) -> bool {
         self.p95 <= SPREAD_MAX * self.p5
     }
 
-    /// Whether the seeds agree better than two real measurements, and their median is as near to a value as
-    /// those are to each other.
+    /// Whether p95 is within measurement noise of p5, and the median within measurement noise of
+    /// the published range.
     fn is_close(&self, (low, high): (f64, f64)) -> bool {
         let agree = self.p95 <= (1.0 + MEASURED_TWICE) * self.p5;
         let reach = (low - MEASURED_TWICE * low.abs())..=(high + MEASURED_TWICE * high.abs());
@@ -73,56 +80,61 @@ impl Spread {
     }
 }
 
-/// What became of a row.
+/// The result of comparing a published figure with the simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// The report's value meets what the seeds predict.
+    /// The published value overlaps [p5, p95] of the seeds.
     Inside,
-    /// It does not, by no more than a second measurement might be off, and the seeds agree.
+    /// The published value misses [p5, p95] by no more than measurement noise, and the seeds agree
+    /// closely.
     Close,
-    /// It does not, or the seeds spread too far to predict anything.
+    /// The published value misses [p5, p95], or the seeds vary too much to predict anything.
     Outside,
-    /// The medians are in the report's order, and apart.
+    /// The medians are in the published order, and clearly separated.
     OrderHolds,
-    /// They are not.
+    /// The medians are in a different order, or not clearly separated.
     OrderBroken,
-    /// There is nothing to compare: an input, or a measure that some seed did not have.
+    /// There is nothing to compare: the row is an input, or some seed lacks the metric.
     Nothing,
 }
 
 impl Standing {
-    /// Words and their meaning.
+    /// The keyword and description of each variant.
     pub const WORDS: [(&'static str, &'static str); 6] = [
         (
             "inside",
-            "The report's value, read with the precision it is printed to, meets [p5, p95] of the \
-             simulated one, and p95 is at most 4 times p5. A bound (`> 10s`) is kept by 95 of 100 seeds.",
+            "The report's value, at its printed precision, overlaps [p5, p95] of the simulated \
+             values, and p95 is at most 4 times p5. A bound (`> 10s`) must hold for 95% of seeds.",
         ),
         (
             "close",
-            "The report's value does not meet [p5, p95], but the median is within 10 % of it, and p95 within \
-             10 % of p5: a second measurement might be as far off.",
+            "The report's value is outside [p5, p95], but the median is within 10% of it, and \
+             p95 is within 10% of p5. A second real measurement might differ by as much.",
         ),
-        ("outside", "The report's value does not meet [p5, p95], or p95 is more than 4 times p5."),
+        (
+            "outside",
+            "The report's value is outside [p5, p95] of the simulated values, or p95 is more \
+             than 4 times p5.",
+        ),
         (
             "order_holds",
-            "The medians of the named measures go the way the report's figures go, and of two neighbours \
-             neither lies in [p5, p95] of the other.",
+            "The medians of the named metrics are in the same order as the report's figures, and \
+             no median is within [p5, p95] of an adjacent metric.",
         ),
         (
             "order_broken",
-            "Two neighbours among the medians go another way than the report's, or one of them lies in \
-             [p5, p95] of the other.",
+            "Two adjacent medians are in a different order than the report's figures, or one is \
+             within [p5, p95] of the other metric.",
         ),
-        ("n/a", "Nothing to compare: an input, or a measure that not every seed has."),
+        ("n/a", "There is nothing to compare: the row is an input, or some seed lacks the metric."),
     ];
 
-    /// As it is printed.
+    /// The keyword that appears in output.
     pub fn word(self) -> &'static str {
         Standing::WORDS[self as usize].0
     }
 
-    /// Whether the report is borne out.
+    /// Whether the simulation confirms the report.
     pub fn is_good(self) -> bool {
         matches!(self, Standing::Inside | Standing::OrderHolds)
     }
@@ -131,7 +143,7 @@ impl Standing {
 #[doc(hidden)]
 pub use Standing as Verdict;
 
-/// Whether the interval of the report's value meets what the seeds predict.
+/// Compares the range of a published value with the interval that the seeds predict.
 pub fn meets((low, high): (f64, f64), spread: &Spread) -> Standing {
     let meets = low <= spread.p95 && spread.p5 <= high;
     match spread.is_narrow() {
@@ -141,7 +153,8 @@ pub fn meets((low, high): (f64, f64), spread: &Spread) -> Standing {
     }
 }
 
-/// The verdict on a measure, given what the report prints; orders have more than one measure.
+/// Compares one metric with a published value or bound. For an ordering of several metrics, use
+/// [`in_order`].
 pub fn judged(printed: &Printed, spread: &Spread) -> Standing {
     let kept = |kept: bool| if kept { Standing::Inside } else { Standing::Outside };
     match printed {
@@ -151,7 +164,8 @@ pub fn judged(printed: &Printed, spread: &Spread) -> Standing {
     }
 }
 
-/// Whether measures go the way the report's figures go; both have one length.
+/// Checks whether the metrics are in the same order as the published figures. The slices must have
+/// equal lengths.
 pub fn in_order(document: &[f64], measures: &[Spread]) -> Standing {
     let goes = |(figures, pair): (&[f64], &[Spread])| {
         let a = &pair[0];
@@ -168,8 +182,9 @@ pub fn in_order(document: &[f64], measures: &[Spread]) -> Standing {
     }
 }
 
-/// Percent of the value for one percent of the constant: from `values` under `factors`, each less and more.
-/// `None` where a logarithm is not defined.
+/// Returns the percentage change of a value per 1% change of a constant. `values` were measured
+/// with the constant multiplied by `factors`; both pairs are (lower, higher). Returns `None` if a
+/// logarithm is undefined.
 pub fn elasticity(values: (f64, f64), factors: (f64, f64)) -> Option<f64> {
     let all = [values.0, values.1, factors.0, factors.1];
     if all.iter().any(|x| !x.is_finite() || *x <= 0.0) || factors.0 == factors.1 {
@@ -178,8 +193,9 @@ pub fn elasticity(values: (f64, f64), factors: (f64, f64)) -> Option<f64> {
     Some((values.1 / values.0).ln() / (factors.1 / factors.0).ln())
 }
 
-/// A constant as written times `percent / 100`, and the factor that came of it: whole numbers are rounded.
-/// `None` for what is no quantity, and for what does not change.
+/// Multiplies the text of a constant by `percent / 100`. Returns the new text and the actual
+/// factor, which can differ because integers are rounded. Returns `None` if the text is not a
+/// quantity or does not change.
 pub fn scaled(text: &str, percent: u64) -> Option<(String, f64)> {
     let times = |n: u64| {
         let n = (u128::from(n) * u128::from(percent) + 50) / 100;
@@ -212,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_values_that_occurred() {
+    fn quantiles_use_the_nearest_rank() {
         let spread = Spread::of((1..=20).rev().map(f64::from).collect()).unwrap();
         assert_eq!(spread, Spread { p5: 1.0, p50: 10.0, p95: 19.0 });
         assert_eq!(Spread::of(Vec::new()), None);
@@ -220,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prediction_may_not_be_vague() {
+    fn wide_spread_is_outside() {
         let vague = Spread { p5: 1.0, p50: 3.0, p95: 4.1 };
         assert_eq!(meets((2.0, 2.1), &vague), Standing::Outside);
         assert_eq!(meets((2.0, 2.1), &Spread { p95: 4.0, ..vague }), Standing::Inside);
@@ -231,26 +247,30 @@ mod tests {
     }
 
     #[test]
-    fn what_a_second_measurement_might_show_is_close() {
+    fn miss_within_measurement_noise_is_close() {
         let seeds = |p5, p95| Spread { p5, p50: p5, p95 };
         assert_eq!(meets((0.235, 0.245), &seeds(0.234, 0.234)), Standing::Close);
         assert_eq!(meets((0.235, 0.245), &seeds(0.27, 0.28)), Standing::Outside);
-        assert_eq!(meets((0.235, 0.245), &seeds(0.2, 0.234)), Standing::Outside, "they disagree");
+        assert_eq!(
+            meets((0.235, 0.245), &seeds(0.2, 0.234)),
+            Standing::Outside,
+            "the seeds vary too much"
+        );
         assert_eq!(meets((0.235, 0.245), &seeds(0.24, 0.3)), Standing::Inside);
         assert_eq!(
             meets((-0.5, 0.5), &seeds(1.0, 1.0)),
             Standing::Outside,
-            "nothing is near to none"
+            "a nonzero median is not close to zero"
         );
     }
 
     #[test]
-    fn a_bound_is_kept_by_nearly_all_seeds() {
+    fn bound_must_hold_for_95_percent_of_seeds() {
         let spread = Spread { p5: 11.0, p50: 50.0, p95: 90.0 };
         let verdict = |text: &str| judged(&Printed::parse(text).unwrap(), &spread);
         assert_eq!([verdict("> 10"), verdict("> 11")], [Standing::Inside, Standing::Outside]);
         assert_eq!([verdict("< 91"), verdict("< 60")], [Standing::Inside, Standing::Outside]);
-        assert_eq!(verdict("50"), Standing::Outside, "the seeds spread too far");
+        assert_eq!(verdict("50"), Standing::Outside, "the seeds vary too much");
     }
 
     fn exactly(medians: &[f64]) -> Vec<Spread> {
@@ -258,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_of_chance_is_none() {
+    fn order_with_overlapping_spreads_is_broken() {
         let few = Spread { p5: 0.0, p50: 3.0, p95: 4.0 };
         let more = Spread { p5: 0.0, p50: 4.0, p95: 23.0 };
         assert_eq!(in_order(&[0.0, 10.0], &[few, more]), Standing::OrderBroken);
@@ -293,8 +313,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the seeds measured: their own median is inside unless they spread too far, and a wider
-        /// document never makes it worse.
+        /// For any values, their median is `Inside` unless they vary too much. Widening the
+        /// published range never makes the result worse.
         #[test]
         fn acceptance_is_monotone(
             values in prop::collection::vec(1u32..1_000, 1..60),
@@ -315,10 +335,10 @@ mod tests {
             prop_assert!(rank(narrow) <= rank(wide));
         }
 
-        /// An order does not depend on the unit that it is measured in, nor on whether its figures rise or
-        /// fall; its reverse breaks it.
+        /// The result for an ordering depends neither on the unit nor on whether the figures rise
+        /// or fall. Reversing only the metrics breaks it.
         #[test]
-        fn an_order_is_about_order(medians in prop::collection::vec(1u32..9, 2..6)) {
+        fn order_is_independent_of_unit_and_direction(medians in prop::collection::vec(1u32..9, 2..6)) {
             let document: Vec<f64> = (1..=medians.len()).map(|i| i as f64).collect();
             let of = |scale: f64| -> Vec<Spread> {
                 exactly(&medians.iter().map(|m| f64::from(*m) * scale).collect::<Vec<_>>())

@@ -1,11 +1,14 @@
-//! What one scenario cannot see of its claims, and all of them together can: that a row stands in one place;
-//! that a row is `fitted` if and only if a constant of its profile says so, and that constants are fitted on
-//! rows that exist; that reports and scenarios which are named exist; and that siblings differ only in
-//! the keys that the illness lists in `varies`, so that what is shown of one is not due to something else.
-//! One that is `like` the other names each difference anyway.
+//! Consistency checks on claims that need all scenarios together:
 //!
-//! Left out: whether a constant that says `fitted_on = []` was chosen with a row in mind. That is a matter
-//! of honesty.
+//! - Each row is claimed only once.
+//! - A row is `fitted` if and only if a constant of its profile lists it in `fitted_on`, and every
+//!   row listed there exists.
+//! - Every report and scenario that is named exists.
+//! - Siblings differ only in the keys that the failure scenario lists in `varies`, so that no other
+//!   setting can explain their results. A scenario that is `like` the other is exempt, because its
+//!   file lists every difference.
+//!
+//! Not checked: whether a constant with `fitted_on = []` was in fact chosen to match a row.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,18 +21,19 @@ use seed::scenario::sibling::{Difference, differences};
 
 use super::{Role, Row, Simulated};
 
-/// Two scenarios of which one is held against the other.
+/// Two scenarios whose results are compared, such as a failure and its fix.
 pub struct Siblings<'a> {
-    /// The illness, or the scenario that others are siblings of.
+    /// The baseline: the failure scenario, or the one that `sibling_of` or `like` names.
     pub ill: &'a Arc<Scenario>,
-    /// The other.
+    /// The scenario that is compared with the baseline.
     pub other: &'a Arc<Scenario>,
-    /// Where they differ.
+    /// The settings in which the two scenarios differ.
     pub differences: Vec<Difference>,
 }
 
-/// All siblings among scenarios, by name: a cure is one of its illness where either has claims, and so is
-/// whoever says `sibling_of`, or has claims and is `like` another.
+/// Returns all pairs of siblings, sorted by name. A scenario and its fix are siblings if either has
+/// claims. A scenario is also a sibling of the one that it names in `sibling_of` or, if it has
+/// claims, in `like`.
 pub fn siblings(all: &[Arc<Scenario>]) -> Vec<Siblings<'_>> {
     let named = |name: &str| all.iter().find(|s| s.name == name);
     let claims = |s: &Scenario| !s.claims.rows.is_empty() || !s.claims.varies.is_empty();
@@ -47,7 +51,8 @@ pub fn siblings(all: &[Arc<Scenario>]) -> Vec<Siblings<'_>> {
     pairs.into_iter().map(pair).collect()
 }
 
-/// Everything that is wrong with the claims of these scenarios, given the reports there are.
+/// Returns all problems with the claims of these scenarios. `reports` are the names of the existing
+/// reports.
 pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
     let mut problems = Vec::new();
     rows(all, reports, &mut problems);
@@ -65,7 +70,7 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
             complain(scenario, "sibling_of", why);
         }
     }
-    // Of one that is `like` the other, each difference stands in its file.
+    // A scenario that is `like` the other already lists each difference in its file.
     let like = |a: &Scenario, b: &Scenario| a.head.like.0 == b.name;
     for Siblings { ill, other, differences } in siblings(all) {
         if like(ill, other) || like(other, ill) {
@@ -73,9 +78,10 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
         }
         for Difference { key, here, there } in differences {
             if !ill.claims.varies.contains(&key) {
-                let value = |v: &Option<String>| v.clone().unwrap_or_else(|| "nothing".to_string());
+                let value = |v: &Option<String>| v.clone().unwrap_or_else(|| "unset".to_string());
                 let text = format!(
-                    "`{key}` is {} here and {} in its sibling `{}`, and is not listed",
+                    "`{key}` is {} here but {} in the sibling `{}`; use the same value in both, \
+                     or add the key to `varies`",
                     value(&here),
                     value(&there),
                     other.name
@@ -87,7 +93,7 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
     problems
 }
 
-/// Each row is the only one of its name, of a report there is; its scenarios exist.
+/// Checks that each row's name is unique, and that the report and scenarios it refers to exist.
 fn rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Problem>) {
     let mut seen: BTreeMap<String, &str> = BTreeMap::new();
     for row in all.iter().flat_map(|s| &s.claims.rows) {
@@ -97,7 +103,7 @@ fn rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Problem>) 
             problems.push(Problem { place, key, text });
         };
         if let Some(other) = seen.insert(row.name(), &row.place) {
-            complain(format!("`{}` stands at {other} too", row.name()));
+            complain(format!("row `{}` is already claimed at {other}", row.name()));
         }
         if !reports.contains(&row.report) {
             complain(unknown("report", &row.report, reports.iter().map(String::as_str)));
@@ -111,17 +117,18 @@ fn rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Problem>) 
     }
 }
 
-/// `fitted` and `fitted_on` say the same.
+/// Checks that the rows with the role `fitted` are exactly those that constants list in
+/// `fitted_on`.
 fn fits(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
     let names: Vec<String> = all.iter().flat_map(|s| &s.claims.rows).map(Row::name).collect();
-    // Scenarios share profiles, and one complaint will do.
+    // Scenarios share profiles, so deduplicate the constants to report each problem once.
     let constants: BTreeMap<&str, &Constant> =
         all.iter().flat_map(|s| &s.profile.constants).map(|c| (c.place.as_str(), c)).collect();
     for constant in constants.values() {
         for name in constant.fitted_on.iter().filter(|name| !names.contains(name)) {
             let place = constant.place.clone();
             let key = format!("profile.{}", constant.name);
-            let text = unknown("row to be fitted on", name, names.iter().map(String::as_str));
+            let text = unknown("`fitted_on` row", name, names.iter().map(String::as_str));
             problems.push(Problem { place, key, text });
         }
     }
@@ -129,10 +136,16 @@ fn fits(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
         let by: Vec<&Constant> = naming(scenario, row);
         let text = match (row.role == Role::Fitted, by.first()) {
             (true, None) => {
-                "is `fitted`, and no constant of its profile names it in `fitted_on`".into()
+                "has the role `fitted`, but no constant of its profile lists it in `fitted_on`"
+                    .into()
             }
             (false, Some(c)) => {
-                format!("is `{}`, and `{}` is fitted on it ({})", row.role.word(), c.name, c.place)
+                format!(
+                    "has the role `{}`, but the constant `{}` is fitted to it ({})",
+                    row.role.word(),
+                    c.name,
+                    c.place
+                )
             }
             _ => continue,
         };
@@ -142,14 +155,15 @@ fn fits(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
     }
 }
 
-/// The constants of the scenario's profile that name the row.
+/// Returns the constants of the scenario's profile that list the row in `fitted_on`.
 fn naming<'a>(scenario: &'a Scenario, row: &Row) -> Vec<&'a Constant> {
     let name = row.name();
     scenario.profile.constants.iter().filter(|c| c.fitted_on.contains(&name)).collect()
 }
 
-/// The constants on which a row rests: of a fitted row those that name it; of an input none; of others the
-/// prices that its runs charged, and every other constant that was fitted on anything.
+/// Returns the constants that a row depends on. A fitted row depends on those fitted to it, and an
+/// input on none. Any other row depends on the CPU costs that its runs were charged, and on every
+/// other fitted constant.
 pub fn rests_on<'a>(scenario: &'a Scenario, row: &Row, charged: &[String]) -> Vec<&'a Constant> {
     match row.role {
         Role::Fitted => naming(scenario, row),
@@ -158,7 +172,8 @@ pub fn rests_on<'a>(scenario: &'a Scenario, row: &Row, charged: &[String]) -> Ve
     }
 }
 
-/// The constants of a scenario's profile that its runs used and that are fitted or charged.
+/// Returns the profile's CPU costs for the kinds of work in `charged`, and all of its other
+/// constants that are fitted to some row.
 pub fn uncertain<'a>(scenario: &'a Scenario, charged: &[String]) -> Vec<&'a Constant> {
     let uses = |c: &&Constant| match c.price_of() {
         Some(kind) => charged.iter().any(|k| k == kind),

@@ -1,12 +1,15 @@
-//! How a report is laid out: its own tables with their headings, columns and rows, as a file of
-//! `sim/reports/`. In a cell, or in a line below a table, `{ROW}` stands for the claim of that name;
-//! all else is text: labels and figures, which are facts. The report's sentences stay its own.
+//! The layout of a published report: its tables with their headings, columns and rows, read from a
+//! file in `sim/reports/`.
 //!
-//! Where a report explains a figure, `[[explanation]]` sets what it says beside the mechanism from which
-//! the figure comes here, in a sentence each.
+//! In a cell, or in a line below a table, `{ROW}` is a placeholder for the claim of that name.
+//! Everything else is literal text. A layout copies only facts from the report (labels and
+//! figures), not its prose.
 //!
-//! Each name in braces is a row that some scenario claims, and each row that is claimed has a place, so
-//! nothing that was claimed drops out of sight. Left out: anything but tables and explanations.
+//! Where a report explains a figure, an `[[explanation]]` compares that explanation with the
+//! simulated mechanism, in one sentence each.
+//!
+//! Every placeholder must name a row that some scenario claims, and every claimed row must appear,
+//! so that no claim is hidden. Only tables and explanations are supported.
 
 use seed::doc::{Doc, Problem, Reader};
 use seed::registry::unknown;
@@ -16,24 +19,24 @@ use super::Row;
 /// A table of a report.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
-    /// Above it.
+    /// The heading above the table.
     pub heading: String,
-    /// Heads of its columns.
+    /// The column headers.
     pub columns: Vec<String>,
-    /// Cells of its rows.
+    /// The cells of each row.
     pub rows: Vec<Vec<String>>,
-    /// Lines below it.
+    /// Lines of text below the table.
     pub below: Vec<String>,
 }
 
-/// Why a figure is what it is.
+/// A report's explanation of a figure, next to the one that the simulation supports.
 #[derive(Clone, Debug, Default)]
 pub struct Explanation {
-    /// Of what.
+    /// The figure that is explained.
     pub of: String,
-    /// The report's reason, in our words.
+    /// The report's explanation, paraphrased.
     pub document: String,
-    /// What holds, and by what it is shown.
+    /// The explanation that holds in the simulation, and the evidence for it.
     pub holds: String,
 }
 
@@ -42,22 +45,22 @@ pub struct Explanation {
 pub struct Layout {
     /// The report's title.
     pub title: String,
-    /// In their order.
+    /// The tables, in file order.
     pub tables: Vec<Table>,
-    /// In their order.
+    /// The explanations, in file order.
     pub explanations: Vec<Explanation>,
 }
 
 impl Layout {
-    /// Reads a layout and holds it against the rows that are claimed of the report.
+    /// Parses a layout, and checks that its placeholders match the report's `claimed` rows.
     pub fn read(file: &str, text: &str, claimed: &[&Row]) -> Result<Layout, Vec<Problem>> {
         let doc = Doc::parse(file, text, "")?;
         let mut r = Reader::new(&doc);
         let title = r.one("", "title").unwrap_or_default();
         if title.is_empty() {
-            r.problem("title", "a report needs `title`");
+            r.problem("title", "a report needs a `title`");
         }
-        // `Registry::report` finds it.
+        // Accept the key `number`, which only `Registry::report` uses.
         r.one("", "number");
         let tables = (0..doc.count("table")).map(|i| table(&mut r, i, claimed)).collect();
         let count = doc.count("explanation");
@@ -69,13 +72,13 @@ impl Layout {
         for row in claimed.iter().filter(|row| !placed.contains(&row.row.as_str())) {
             let place = row.place.clone();
             let key = "claim.row".to_string();
-            let text = format!("`{}` has no place in {file}", row.row);
+            let text = format!("row `{}` is claimed, but has no placeholder in {file}", row.row);
             problems.push(Problem { place, key, text });
         }
         if problems.is_empty() { Ok(layout) } else { Err(problems) }
     }
 
-    /// The rows that it names, in its order.
+    /// Returns the names of the rows that have placeholders, in order of appearance.
     pub fn rows(&self) -> Vec<&str> {
         let texts = self.tables.iter().flat_map(|t| t.rows.iter().flatten().chain(&t.below));
         let reasons = self.explanations.iter().flat_map(|e| [&e.of, &e.document, &e.holds]);
@@ -94,9 +97,9 @@ fn table(r: &mut Reader<'_>, i: usize, claimed: &[&Row]) -> Table {
         let cells = r.many(&row, "cells");
         let key = format!("{row}.cells");
         if cells.len() != columns.len() {
-            let have = cells.len();
-            let want = columns.len();
-            r.problem(&key, format!("{have} cells for {want} columns"));
+            let have = host::human::counted(cells.len(), "cells");
+            let want = host::human::counted(columns.len(), "columns");
+            r.problem(&key, format!("the row has {have}, but the table has {want}"));
         }
         cells.iter().for_each(|cell| check(r, &key, cell, claimed));
         rows.push(cells);
@@ -128,12 +131,12 @@ fn check(r: &mut Reader<'_>, key: &str, text: &str, claimed: &[&Row]) {
     }
 }
 
-/// The rows that a text names in braces.
+/// Returns the row names of the `{ROW}` placeholders in `text`.
 pub fn named(text: &str) -> impl Iterator<Item = &str> {
     text.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0))
 }
 
-/// A text with whatever `show` makes of each row in the place of its name.
+/// Replaces each `{ROW}` placeholder in `text` with `show(ROW)`.
 pub fn filled(text: &str, show: impl Fn(&str) -> String) -> String {
     let mut pieces = text.split('{');
     let mut out = pieces.next().unwrap_or_default().to_string();
@@ -151,25 +154,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn braces_name_rows() {
+    fn placeholders_are_found_and_filled() {
         let text = "log {10 log}, {10 data} and {open";
         assert_eq!(named(text).collect::<Vec<_>>(), ["10 log", "10 data"]);
         assert_eq!(filled(text, |name| format!("<{name}>")), "log <10 log>, <10 data> and {open");
     }
 
     #[test]
-    fn a_layout_names_rows_that_there_are_and_has_as_many_cells_as_columns() {
+    fn invalid_layouts_are_rejected() {
         let text = "title = \"T\"\n[[table]]\nheading = \"H\"\ncolumns = [\"a\", \"b\"]\n\
                     [[table.row]]\ncells = [\"x\"]\n[[table.row]]\ncells = [\"x\", \"{1 nobody}\"]\n";
         let problems = Layout::read("d.toml", text, &[]).unwrap_err();
         let texts: Vec<String> = problems.iter().map(ToString::to_string).collect();
-        assert_eq!(texts[0], "d.toml:6:9: table.0.row.0.cells: 1 cells for 2 columns");
-        assert_eq!(texts[1], "d.toml:8:9: table.0.row.1.cells: no row `1 nobody`");
+        assert_eq!(
+            texts[0],
+            "d.toml:6:9: table.0.row.0.cells: the row has 1 cell, but the table has 2 columns"
+        );
+        assert_eq!(texts[1], "d.toml:8:9: table.0.row.1.cells: unknown row `1 nobody`");
         assert_eq!(texts.len(), 2);
         let text = "title = \"T\"\n[[explanation]]\nof = \"x\"\ndocument = \"{1 nobody}\"\n";
         let problems = Layout::read("d.toml", text, &[]).unwrap_err();
         let texts: Vec<String> = problems.iter().map(|p| p.text.clone()).collect();
-        assert_eq!(texts, ["no row `1 nobody`", "an explanation needs `holds`"]);
+        assert_eq!(texts, ["unknown row `1 nobody`", "an explanation needs `holds`"]);
         assert!(
             Layout::read("d.toml", "titel = \"T\"\n", &[]).unwrap_err()[0].text.contains("title")
         );

@@ -1,7 +1,12 @@
-//! Claims: rows of documents that scenarios stand for, judged over many seeds. When a figure counts as met is
-//! `accept`'s to say; what no scenario can see alone (rows that occur twice, constants fitted on rows that do
-//! not exist, siblings that differ in more than the document varies) is `audit`'s; `layout` is how a document
-//! prints its rows. Left out: what a row is; that a scenario reads, and `seed::claims` has it.
+//! Evaluates claims: figures from published reports that scenarios try to reproduce over many
+//! seeds.
+//!
+//! - `accept` decides whether a simulated figure matches the published one.
+//! - `audit` finds errors that span scenarios: duplicate rows, constants fitted to rows that do not
+//!   exist, and siblings that differ in more than the report varies.
+//! - `layout` describes how a report arranges its rows.
+//!
+//! The rows themselves are part of a scenario, and are defined in `seed::claims`.
 
 pub mod accept;
 pub mod audit;

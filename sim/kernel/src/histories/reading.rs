@@ -1,6 +1,9 @@
-//! One file on its way from lines to verdicts. Its first lines are held until one tells the dialect; if none
-//! does it is JSONL. A line of JSONL is judged by itself, and a bad one spoils no other. Otherwise
-//! all lines are one history, which is refused if one of them is bad. A file without a history is bad input.
+//! Turns the lines of one history file into verdicts.
+//!
+//! Lines are buffered until one identifies the file's format (its `Dialect`); the default is JSONL.
+//! Each JSONL line is checked independently, so an invalid line does not affect the others. In
+//! other formats the whole file is one history, and any invalid line rejects it. A file without a
+//! history is an error.
 
 use std::path::Path;
 
@@ -11,10 +14,10 @@ use super::source::{LINE, Line};
 use super::tally::{Event, Tally};
 use crate::error::Error;
 
-/// The bytes of lines that are held until the dialect is known.
+/// The maximum number of bytes to buffer while detecting the format.
 const HELD: usize = 16 << 20;
 
-/// A file, as far as it has been read.
+/// The state of reading and checking one history file.
 pub(super) struct Reading<'a> {
     name: String,
     options: &'a Options,
@@ -26,7 +29,7 @@ pub(super) struct Reading<'a> {
     dialect: Option<Dialect>,
     recording: Option<Recording>,
     number: u64,
-    /// Whether a line of JSONL was judged, or complained about.
+    /// Whether any JSONL line has been checked or reported as invalid.
     any: bool,
 }
 
@@ -52,7 +55,7 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Takes the next line.
+    /// Processes the next line, or buffers it while the format is unknown.
     pub(super) fn line(&mut self, line: Line) -> Result<(), Error> {
         if self.dialect.is_some() {
             return self.take(&line);
@@ -67,14 +70,15 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Takes a last line that may be half written, if it cannot be mistaken for a whole one.
+    /// Processes an unterminated last line, unless a truncated value in it could be mistaken for a
+    /// complete one.
     pub(super) fn half(&mut self, line: Vec<u8>) -> Result<(), Error> {
         let text = String::from_utf8_lossy(&line);
         match self.dialect.or_else(|| self.sniffer.line(&text)) {
             Some(Dialect::Jsonl) if serde_json::from_str::<Value>(&text).is_ok() => {
                 self.line(Some(line))
             }
-            // A map counts when it is closed.
+            // Keep the text up to the last closing brace, because only closed maps count.
             Some(Dialect::Edn | Dialect::Json) => match text.rfind('}') {
                 Some(last) => self.line(Some(text[..=last].into())),
                 None => Ok(()),
@@ -95,7 +99,7 @@ impl<'a> Reading<'a> {
             |why: &str| format!("{}:{}: {}", self.name, self.number, recorded::tame(why, 1_000));
         if let Some(recording) = &mut self.recording {
             let taken = match (self.dialect, line) {
-                // Anything may have been logged between the events.
+                // A log may contain arbitrary bytes between its events.
                 (Some(Dialect::Log), Some(bytes)) => {
                     recording.line(&String::from_utf8_lossy(bytes))
                 }
@@ -111,11 +115,11 @@ impl<'a> Reading<'a> {
             Ok(Some(recorded::Line::Judged(id, report))) => {
                 self.emit(Event::Reported(&id, &report))
             }
-            // As it goes on, each line would be as bad.
+            // The file is pretty-printed JSON, so every following line would be invalid too.
             Err(_) if !self.any && line.as_deref().is_some_and(spread) => {
-                let text =
-                    "a history that goes on over several lines; a line must hold a whole one, as";
-                let write = "`jq -c .`, or `jq -c '.[]'` for a list, writes them";
+                let text = "the history spans several lines, but JSONL needs one history per line;";
+                let write =
+                    "convert the file with `jq -c .`, or with `jq -c '.[]'` if it is an array";
                 return Err(Error::data(place(&format!("{text} {write}"))));
             }
             Err(why) => {
@@ -127,13 +131,13 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Whether the list around its operations has ended.
+    /// Whether the list that encloses the history's operations has been closed.
     pub(super) fn closed(&self) -> bool {
         self.recording.as_ref().is_some_and(Recording::closed)
     }
 
-    /// Whether something is violated whatever follows. Unless there is `leisure`, a history is looked at
-    /// only if it has grown by much.
+    /// Returns whether there is a violation that no later line can undo. Unless `force` is set, the
+    /// history is checked only if it has grown by half since the last check.
     pub(super) fn violated(&mut self, leisure: bool) -> Result<bool, Error> {
         if let Some(recording) = self.recording.as_mut().filter(|so_far| leisure || so_far.due()) {
             let report = recording.watch(self.options);
@@ -144,21 +148,24 @@ impl<'a> Reading<'a> {
         Ok(self.tally.violated > 0)
     }
 
-    /// There are no more lines; if the file is to be `whole`, none may be missing.
+    /// Finishes the file and emits its verdict. If `require_complete` is set, a truncated history
+    /// is an error.
     pub(super) fn end(mut self, whole: bool) -> Result<(), Error> {
         if self.dialect.is_none() {
             self.begin(Dialect::Jsonl)?;
         }
         match &self.recording {
             None if self.any => Ok(()),
-            None => Err(self
-                .bad("it holds no history; a line is one, and `judge --help` says how it reads")),
-            Some(recording) if whole && !recording.whole() => {
-                Err(self
-                    .bad("it ends amid a map or a list; `--watch --idle 1` judges what is there"))
-            }
+            None => Err(self.bad(
+                "no history found; expected one history per line (see `judge --help` for the \
+                     formats)",
+            )),
+            Some(recording) if whole && !recording.whole() => Err(self.bad(
+                "the file ends inside a map or list; use `--watch --idle 1` to check the \
+                         incomplete history",
+            )),
             Some(recording) if recording.events() == 0 => {
-                Err(self.bad("it holds no history; no client invokes anything"))
+                Err(self.bad("no history found: no client invokes an operation"))
             }
             Some(recording) => {
                 let report = recording.judge(self.options).map_err(|why| self.bad(&why))?;
@@ -179,11 +186,13 @@ impl<'a> Reading<'a> {
 }
 
 fn text(line: &Line) -> Result<&str, String> {
-    let bytes = line.as_ref().ok_or_else(|| format!("longer than {} MB", LINE >> 20))?;
-    std::str::from_utf8(bytes).map_err(|e| format!("not UTF-8: {e}; save it as UTF-8"))
+    let bytes =
+        line.as_ref().ok_or_else(|| format!("the line is longer than {} MB", LINE >> 20))?;
+    std::str::from_utf8(bytes)
+        .map_err(|e| format!("the line is not valid UTF-8: {e}; save the file as UTF-8"))
 }
 
-/// The history of a line of JSONL, unless it is blank.
+/// Parses a JSONL line. Returns `None` if it is blank.
 fn parsed(line: &Line, options: &Options) -> Result<Option<recorded::Line>, String> {
     match text(line)?.trim() {
         "" => Ok(None),
@@ -191,7 +200,7 @@ fn parsed(line: &Line, options: &Options) -> Result<Option<recorded::Line>, Stri
     }
 }
 
-/// Whether the line begins JSON as it is laid out for people.
+/// Whether the line is the start of pretty-printed JSON.
 fn spread(line: &[u8]) -> bool {
     matches!(line.trim_ascii(), b"{" | b"[")
 }
@@ -201,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bad_lines_are_told_from_blank_ones() {
+    fn blank_lines_are_skipped_and_invalid_lines_are_errors() {
         let parsed = |line: Option<&[u8]>| parsed(&line.map(<[u8]>::to_vec), &Options::default());
         assert!(parsed(Some(b" \n")).expect("blank").is_none());
         assert!(parsed(Some(b"\xff\n")).unwrap_err().contains("UTF-8"));

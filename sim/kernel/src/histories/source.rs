@@ -1,6 +1,9 @@
-//! The lines of a file or of standard input: unpacked if they begin as gzip does, decoded as all texts are,
-//! and at most 256 MB each, so that what is held does not depend on how well a file packs. A file that is
-//! followed has no end until it has not grown for a while. One that is replaced meanwhile is refused.
+//! Reads lines from a file or stdin. Gzipped input is detected by its magic number, and text is
+//! decoded by `host::text`. Lines are limited to 256 MB, so that memory use does not depend on the
+//! compression ratio.
+//!
+//! A followed file (as in `tail -f`) ends once it has not grown for the idle timeout. It is an
+//! error if the file is replaced meanwhile.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read, Seek};
@@ -13,21 +16,22 @@ use host::text;
 
 use crate::error::Error;
 
-/// The longest line, in bytes.
+/// The maximum length of a line, in bytes.
 pub(super) const LINE: u64 = 256 << 20;
-/// How often a file that is followed is looked at.
+/// How often a followed file is polled for new data.
 const POLL: Duration = Duration::from_millis(50);
 
-/// A line with its end, if it has one; nothing if it is too long.
+/// A line, including its terminator if it has one, or `None` if the line is too long.
 pub(super) type Line = Option<Vec<u8>>;
 
-/// The lines of a file; with `idle`, also those that are still to be written.
+/// Returns the lines of a file. If `idle` is set, waits up to that long for the file to grow at
+/// each end of file.
 pub(super) fn lines(
     path: &Path,
     idle: Option<Duration>,
 ) -> Result<impl Iterator<Item = Result<Line, Error>>, Error> {
     let failure = |error: io::Error| match error.kind() {
-        // So gzip complains.
+        // The gzip decoder reports corrupt input with these error kinds.
         ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => {
             Error::data(format!("{}: {error}", path.display()))
         }
@@ -64,14 +68,14 @@ fn next(text: &mut impl BufRead) -> io::Result<Option<Line>> {
     let mut line = Vec::new();
     let read = text.by_ref().take(LINE).read_until(b'\n', &mut line)?;
     if read as u64 == LINE && line.last() != Some(&b'\n') {
-        // The rest of it is no line of its own.
+        // Skip the remainder, so that it is not read as another line.
         text.skip_until(b'\n')?;
         return Ok(Some(None));
     }
     Ok((read > 0).then_some(Some(line)))
 }
 
-/// A file at whose end a reader waits.
+/// A file whose reads wait at end of file for more data, for up to `idle`.
 struct Followed {
     file: File,
     path: PathBuf,
@@ -90,19 +94,19 @@ impl Read for Followed {
             if self.path.metadata().is_ok_and(|there| there.ino() != own.ino()) {
                 return Err(io::Error::new(
                     ErrorKind::InvalidData,
-                    "it was replaced while watched",
+                    "the file was replaced while it was being watched",
                 ));
             }
             if own.len() < self.file.stream_position()? {
                 return Err(io::Error::new(
                     ErrorKind::InvalidData,
-                    "it became shorter while watched",
+                    "the file was truncated while it was being watched",
                 ));
             }
             if since.elapsed() < self.idle {
                 std::thread::sleep(POLL);
             } else {
-                // Later reads report the end too.
+                // Make later reads return end of file immediately.
                 self.idle = Duration::ZERO;
             }
         }

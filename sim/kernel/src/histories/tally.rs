@@ -5,12 +5,13 @@ use judge::{History, Judgement, Ruling};
 use seed::outcome::exit;
 use serde_json::Value;
 
-/// What reading a file yields.
+/// A verdict or error produced while reading a history file.
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
     /// The verdict on a JSONL line of a register, key-value, log or kafka model.
     Judged(&'a History, &'a Judgement),
-    /// The verdict on any other history, with its id: the file's name, or whatever JSON its line gives.
+    /// The verdict on any other history, with its id: the file name, or the JSON value given in its
+    /// line.
     Reported(&'a Value, &'a Report),
     /// A JSONL line that could not be read: its position and the reason. The other lines are still checked.
     BadLine(&'a str),
@@ -20,13 +21,14 @@ pub enum Event<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tally {
-    /// All histories.
+    /// The number of histories checked.
     pub judged: usize,
-    /// Those that satisfy a property weaker than linearizability, and were checked for no more.
+    /// Histories that satisfy a property weaker than linearizability, and were checked only for
+    /// that property.
     pub valid: usize,
-    /// Those with a violation.
+    /// Histories with a violation.
     pub violated: usize,
-    /// Those without a verdict.
+    /// Histories for which the check was inconclusive.
     pub unknown: usize,
     /// JSONL lines that could not be read.
     pub bad: usize,
@@ -66,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_code_wins() {
+    fn lowest_nonzero_exit_code_wins() {
         let code = |violated, unknown, bad| {
             Tally { violated, unknown, bad, ..Tally::default() }.exit_code()
         };

@@ -1,7 +1,10 @@
-//! Checks a history while it is written. A thread waits for lines, so that what has come
-//! is judged when no more does. While lines come faster than they are read, the history is judged whenever
-//! it has grown by half; otherwise after a rest of nine times what judging took. So the work is a multiple of
-//! judging it once, and a tenth of the time for which it is written.
+//! Checks a history while it is being written. A separate thread blocks on reading, so the lines
+//! received so far are checked even when no more arrive.
+//!
+//! While lines arrive faster than they are read, the history is checked each time it has grown by
+//! half. Otherwise it is checked after a pause of nine times the duration of the previous check.
+//! The total work is therefore a constant multiple of one full check, plus a tenth of the time that
+//! the history takes to write.
 
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
@@ -11,16 +14,16 @@ use super::reading::Reading;
 use super::source;
 use crate::error::Error;
 
-/// The shortest rest between two judgements.
+/// The minimum pause between two checks.
 const REST: Duration = Duration::from_millis(100);
-/// Lines that are read ahead.
+/// The maximum number of lines to read ahead.
 const AHEAD: usize = 64;
 
-/// Reads until something is violated, or the history has ended.
+/// Reads until a violation is found or the history ends.
 pub(super) fn watch(file: &Path, idle: Duration, mut reading: Reading<'_>) -> Result<(), Error> {
     let (send, lines) = sync_channel(AHEAD);
     let path = file.to_path_buf();
-    // It may wait for ever, and ends with the program.
+    // This thread may block indefinitely, so it is not joined. It ends when the process exits.
     std::thread::spawn(move || match source::lines(&path, Some(idle)) {
         Ok(mut lines) => lines.all(|line| send.send(line).is_ok()),
         Err(failure) => send.send(Err(failure)).is_ok(),

@@ -1,27 +1,29 @@
-//! The incidents of a library, as far as their files alone say: so they can be listed where a server that one
-//! of them runs is not installed. A file of that folder without `[incident]` is a cure.
-//! Left out: running them; they are scenarios like any other.
+//! Lists the incidents of a library. It only parses their files, so it works even if a server that
+//! an incident runs is not installed. A file in the incidents directory without `[incident]` is a
+//! fix.
+//!
+//! Incidents are run like any other scenario.
 
 use seed::doc::{Doc, Reader};
 use seed::scenario::Incident;
 
 use super::{INCIDENTS, Library, LoadError};
 
-/// An incident with what its scenario has to show.
+/// A published incident, with the scenarios that reproduce and fix it.
 #[derive(Clone, Debug)]
 pub struct Told {
-    /// The scenario of the illness.
+    /// The name of the scenario that reproduces the failure.
     pub name: String,
-    /// What the report says.
+    /// The facts from the published incident report.
     pub report: Incident,
-    /// What a run of ours has to show.
+    /// The symptoms that a simulated run must show.
     pub symptoms: Vec<String>,
-    /// The scenario of the cure.
+    /// The name of the scenario with the fix.
     pub cure: String,
 }
 
 impl Library {
-    /// All incidents, by symptom and name.
+    /// Returns all incidents, sorted by symptom and then by name.
     pub fn incidents(&self) -> Result<Vec<Told>, LoadError> {
         let mut all = Vec::new();
         for name in self.names(INCIDENTS, &self.registry.scenarios) {

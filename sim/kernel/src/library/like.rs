@@ -1,11 +1,13 @@
-//! `like = "OTHER"`: a scenario that is another one but for what it names. So an illness and its cure can't
-//! drift apart, and a cure is a few lines. What the other one is about is its own: title, story, symptoms and
-//! claims are not taken over.
+//! Scenario inheritance: with `like = "OTHER"`, a scenario inherits every key of a base scenario
+//! that it does not set itself. A fix is therefore only a few lines, and cannot drift apart from
+//! its failure scenario. The base's title, description, symptoms and claims are not inherited.
 //!
-//! Of `[[workload]]` and `[[fault]]` an entry without `kind` changes the one in its place, and one with a
-//! kind replaces it; `fault = []` leaves out all of them. A setting that the other one draws is no longer
-//! drawn once it has a value here, and the other way round.
-//! Left out: paths. A file that is named by its path may be like one beside it, or like a built-in one.
+//! A `[[workload]]` or `[[fault]]` entry without `kind` modifies the base's entry at the same
+//! index, and one with `kind` replaces it. `fault = []` removes all faults. A value in
+//! `cluster.config` overrides the base's random choice in `cluster.draw`, and vice versa.
+//!
+//! Not supported: arbitrary paths as the base. A scenario that is loaded by path may be `like` a
+//! file next to it, or a built-in scenario.
 
 use std::path::Path;
 
@@ -14,15 +16,15 @@ use host::text::is_toml;
 use super::{Library, LoadError, hint, read};
 use seed::doc::{Doc, Item, Problem, Value};
 
-/// What a scenario is about, and no other one like it.
+/// The keys that describe one particular scenario, and are not inherited.
 const OWN: [&str; 7] = ["title", "about", "varies", "sibling_of", "shows", "claim", "incident"];
-/// Lists of tables that are taken over entry by entry.
+/// The arrays of tables that are inherited entry by entry.
 const LISTS: [&str; 2] = ["workload", "fault"];
-/// So many scenarios may be like the next one; nobody follows more, and a circle ends here.
+/// The maximum length of a `like` chain. It keeps scenarios readable, and detects cycles.
 const DEPTH_MAX: usize = 8;
 
 impl Library {
-    /// The document with all that it takes from the one that it is like.
+    /// Merges into `doc` everything that it inherits through `like`.
     pub(super) fn like(&self, doc: Doc, name_or_path: &str) -> Result<Doc, LoadError> {
         let mut layers = vec![doc];
         let mut at = name_or_path.to_string();
@@ -35,7 +37,9 @@ impl Library {
                 LoadError::Data(vec![Problem { place, key, text }])
             };
             if layers.len() > DEPTH_MAX {
-                return Err(refuse(format!("each is like the next, more than {DEPTH_MAX} times")));
+                return Err(refuse(format!(
+                    "more than {DEPTH_MAX} levels of `like`; check for a cycle"
+                )));
             }
             let file = if is_toml(&other) { other.clone() } else { format!("{other}.toml") };
             let beside = Path::new(&at).with_file_name(file);
@@ -45,17 +49,18 @@ impl Library {
             } else {
                 at.clone_from(&other);
                 let names = self.scenario_names();
-                self.text("scenarios", &self.registry.scenarios, &other)
-                    .map_err(|_| refuse(format!("no scenario `{other}`{}", hint(&other, &names))))?
+                self.text("scenarios", &self.registry.scenarios, &other).map_err(|_| {
+                    refuse(format!("unknown scenario `{other}`{}", hint(&other, &names)))
+                })?
             };
             layers.push(Doc::parse(&file, &text, "").map_err(LoadError::Data)?);
         }
-        let first = layers.pop().expect("one at least");
+        let first = layers.pop().expect("there is at least one layer");
         Ok(layers.into_iter().rev().fold(first, over))
     }
 }
 
-/// One document over the one that it is like.
+/// Merges the `derived` document over the `base` that it is `like`.
 fn over(mut below: Doc, mut above: Doc) -> Doc {
     OWN.iter().for_each(|key| below.forget(key));
     for list in LISTS {
@@ -85,7 +90,7 @@ mod tests {
         [[workload]]\nkind = 'kv_write'\ncount = 9\n[[fault]]\nkind = 'crash'\nlasts = '1s'\n\
         [[fault]]\nkind = 'pause'\nlasts = '2s'\n[shows]\nsymptoms = ['acks >= 1']\n";
 
-    /// The keys and values of a text over those of `SWARM`.
+    /// Returns the keys and values of `text` merged over `SWARM`.
     fn merged(text: &str) -> Vec<(String, Value)> {
         let doc = |text: &str| Doc::parse("x.toml", text, "").unwrap();
         let doc = over(doc(SWARM), doc(text));
@@ -100,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_named_differs_and_the_rest_is_taken() {
+    fn given_keys_override_and_others_are_inherited() {
         let all = merged("title = 'b'\n[cluster]\nhosts = 3\n[[workload]]\ncount = 1\n");
         let of = |key| value(&all, key);
         assert_eq!(of("cluster.hosts").as_deref(), Some("3"));
@@ -112,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_with_a_kind_replaces_and_an_empty_list_leaves_out() {
+    fn entry_with_kind_replaces_and_empty_list_removes() {
         let all = merged("[cluster.config]\nreads = 'lease'\n[[fault]]\nkind = 'stop'\n");
         let of = |key| value(&all, key);
         assert_eq!((of("fault.0.kind").as_deref(), of("fault.0.lasts")), (Some("stop"), None));

@@ -1,7 +1,9 @@
-//! A scenario's machine: the profile that it names and, underneath, the prices that the profile takes from a
-//! file of measured ones (`measured = "measured_x86"`). What a profile states itself stands; what it leaves
-//! out comes from that file. `calibrate` writes such files: they are called `measured_*`, nothing of them is
-//! fitted, and none is a machine by itself.
+//! Loads a scenario's profile, and the measured CPU costs that the profile imports
+//! (`measured = "measured_x86"`). The profile's own constants take precedence, and the imported
+//! file supplies the rest.
+//!
+//! `calibrate` writes files of measured costs. They are named `measured_*`, contain no fitted
+//! constants, and are not complete profiles.
 
 use std::path::Path;
 
@@ -10,30 +12,31 @@ use seed::doc::{Doc, Problem, Value};
 
 use super::{Library, LoadError, read};
 
-/// How files of measured prices are called.
+/// The name prefix of files of measured CPU costs.
 pub const MEASURED: &str = "measured_";
 
-/// The keys under which `--set` names another file of measured prices.
+/// The `--set` keys that select another file of measured costs.
 pub(super) const NAMES: [&str; 2] = ["measured", "profile.measured"];
 
 impl Library {
-    /// All profiles by name, files of measured prices among them.
+    /// Returns the names of all profiles, including files of measured costs.
     pub fn profile_names(&self) -> Vec<String> {
         self.names("profiles", &self.registry.profiles)
     }
 
-    /// File name and text of a profile.
+    /// Returns the file name and text of a profile.
     ///
     /// # Errors
-    /// There is none of that name, or it cannot be read.
+    /// Fails if the profile does not exist or cannot be read.
     pub fn profile_text(&self, name: &str) -> Result<(String, String), LoadError> {
         self.text("profiles", &self.registry.profiles, name)
     }
 
-    /// A profile's keys, below `profile`: of a machine with those underneath, of measured prices its own.
+    /// Loads a profile, including the measured costs that it imports, with its keys under
+    /// `profile`. `name` may also be a file of measured costs.
     ///
     /// # Errors
-    /// Those of its files.
+    /// Fails if a file is missing, unreadable or invalid.
     pub fn profile(&self, name: &str) -> Result<Doc, LoadError> {
         let doc = Doc::default();
         if name.starts_with(MEASURED) {
@@ -43,14 +46,14 @@ impl Library {
         self.composed(machine)
     }
 
-    /// Puts the profile that a scenario names below `profile`; `profile.measured` wins over the file's own if
-    /// it is there already.
+    /// Adds the scenario's profile to `doc`, under `profile`. If `doc` already sets
+    /// `profile.measured`, that overrides the profile's own value.
     pub(super) fn add_profile(&self, doc: &mut Doc) -> Result<(), LoadError> {
         let Some(name) = word(doc, "profile") else { return Ok(()) };
         if name.starts_with(MEASURED) {
             let text = format!(
-                "`{name}` holds prices that were measured and is no machine; a profile takes them by \
-                 measured = \"{name}\""
+                "`{name}` is a file of measured CPU costs, not a profile; import it into a \
+                 profile with measured = \"{name}\""
             );
             return Err(problem(doc, "profile", text));
         }
@@ -63,12 +66,14 @@ impl Library {
         Ok(())
     }
 
-    /// A machine with the measured prices underneath that it names.
+    /// Adds the measured costs that the profile imports, as defaults for its own constants.
     fn composed(&self, mut machine: Doc) -> Result<Doc, LoadError> {
         if let Some(name) = word(&machine, "profile.measured") {
             if !name.starts_with(MEASURED) {
-                let text =
-                    format!("`{name}` is no file of measured prices: those are `{MEASURED}*`");
+                let text = format!(
+                    "`{name}` is not a file of measured CPU costs; expected a name of the \
+                         form `{MEASURED}*`"
+                );
                 return Err(problem(&machine, "profile.measured", text));
             }
             let measured = self.part(&machine, "profile.measured", &name)?;
@@ -78,10 +83,10 @@ impl Library {
         Ok(machine)
     }
 
-    /// The file of that name or path; `key` says who asks for it.
+    /// Parses the profile file with this name or path. `key` is the key of `doc` that refers to it.
     fn part(&self, doc: &Doc, key: &str, name: &str) -> Result<Doc, LoadError> {
         let loaded = if is_toml(name) {
-            // It lies beside the file that names it.
+            // The path is relative to the file that refers to it.
             let by = doc.get(key).map_or("", |item| &item.place);
             let file = Path::new(by).with_file_name(name).display().to_string();
             read(Path::new(&file)).map(|text| (file, text))
@@ -96,16 +101,18 @@ impl Library {
     }
 }
 
-/// A file of measured prices rests on nothing else, and on no document.
+/// Checks that a file of measured costs imports no other file, and has no constant fitted to a
+/// report.
 fn audit(measured: &Doc) -> Result<(), LoadError> {
     if measured.get("profile.measured").is_some() {
-        let text = "a file of measured prices takes nothing from another";
+        let text = "a file of measured CPU costs cannot import another one";
         return Err(problem(measured, "profile.measured", text.into()));
     }
     for key in measured.keys().filter(|k| k.ends_with(".fitted_on")) {
         let fitted = measured.get(key).is_some_and(|i| i.value != Value::Many(Vec::new()));
         if fitted {
-            let text = "what was measured was not fitted: fitted_on = []".to_string();
+            let text =
+                "a measured cost cannot be fitted to a report; set fitted_on = []".to_string();
             return Err(problem(measured, key, text));
         }
     }
@@ -148,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_profile_states_stands_and_the_rest_is_measured() {
+    fn profile_constants_override_measured_costs() {
         let all = library(&[
             ("here", "measured = \"measured_x\"\n[cost.b.base]\nvalue = \"9us\"\n"),
             ("measured_x", LEAST),
@@ -156,7 +163,9 @@ mod tests {
         let doc = load(&all, "profile = \"here\"\n").unwrap();
         let of = |key: &str| {
             let item = doc.get(key).unwrap();
-            let Value::One(value) = &item.value else { panic!("a list") };
+            let Value::One(value) = &item.value else {
+                panic!("expected a single value, found a list")
+            };
             (value.clone(), item.place.clone())
         };
         let here = "sim/profiles/here.toml:3:9".to_string();
@@ -164,11 +173,11 @@ mod tests {
         assert_eq!(of("profile.cost.b.base.value"), ("9us".to_string(), here));
         assert_eq!(of("profile.cost.a.base.value"), ("1us".to_string(), there));
         let hidden = doc.get("profile.cost.b.base.about").is_none();
-        assert!(hidden, "a stated constant hides all of the measured one");
+        assert!(hidden, "a constant in the profile replaces all fields of the measured one");
     }
 
     #[test]
-    fn measured_prices_are_no_machine_and_rest_on_nothing() {
+    fn misuse_of_measured_costs_is_rejected() {
         let all = library(&[
             ("bare", "[cores]\nvalue = \"1\"\n"),
             ("chained", "measured = \"measured_y\"\n"),
@@ -180,10 +189,21 @@ mod tests {
             ("wrong", "measured = \"bare\"\n"),
         ]);
         let why = |name: &str| load(&all, &format!("profile = \"{name}\"\n")).unwrap_err();
-        assert!(why("measured_x").starts_with("s.toml:1:11: profile: `measured_x` holds prices"));
-        assert!(why("wrong").contains("`bare` is no file of measured prices"), "{}", why("wrong"));
-        assert!(why("lost").contains("no profile `measured_q`; did you mean"), "{}", why("lost"));
-        assert!(why("chained").contains("takes nothing from another"), "{}", why("chained"));
+        assert!(
+            why("measured_x")
+                .starts_with("s.toml:1:11: profile: `measured_x` is a file of measured")
+        );
+        assert!(
+            why("wrong").contains("`bare` is not a file of measured CPU costs"),
+            "{}",
+            why("wrong")
+        );
+        assert!(
+            why("lost").contains("unknown profile `measured_q`; did you mean"),
+            "{}",
+            why("lost")
+        );
+        assert!(why("chained").contains("cannot import another"), "{}", why("chained"));
         assert!(why("fit").starts_with("sim/profiles/measured_z.toml:3:13"), "{}", why("fit"));
         assert!(load(&all, "profile = \"bare\"\n").is_ok());
     }

@@ -25,12 +25,13 @@ pub struct Budget {
     pub until: Instant,
     /// The maximum number of candidates.
     pub runs: u64,
-    /// Concurrent candidates.
+    /// The number of candidates to run concurrently.
     pub jobs: usize,
 }
 
 impl Budget {
-    /// Any number of candidates for `time` from now, on `jobs` threads.
+    /// Creates a budget of `time` from now on `jobs` threads, with no limit on the number of
+    /// candidates.
     pub fn new(time: Duration, jobs: usize) -> Budget {
         Budget { until: Instant::now() + time, runs: u64::MAX, jobs }
     }
@@ -40,9 +41,9 @@ impl Budget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Size {
-    /// Faults in the plan.
+    /// The number of faults in the plan.
     pub faults: usize,
-    /// Client operations.
+    /// The number of client operations.
     pub ops: usize,
     /// Virtual time at the end of the run.
     pub virtual_ns: u64,
@@ -62,13 +63,13 @@ impl Size {
 pub struct Step {
     /// The step's name, such as "fewer faults".
     pub name: &'static str,
-    /// The size after it.
+    /// The size of the failing run after this step.
     pub size: Size,
-    /// Runs since the search began.
+    /// The number of runs since the search began.
     pub runs: u64,
 }
 
-/// What a search has found, so far or in the end.
+/// The intermediate or final result of shrinking a seed.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct ShrinkResult {
@@ -76,15 +77,15 @@ pub struct ShrinkResult {
     pub scenario: Arc<Scenario>,
     /// The seed.
     pub seed: u64,
-    /// How the seed and every accepted candidate fail.
+    /// The failure that the seed and every accepted candidate produce.
     pub failure: Failure,
     /// The size before shrinking.
     pub original: Size,
-    /// The smallest case.
+    /// The smallest failing case found.
     pub best: Seen,
-    /// The steps that led to it.
+    /// The steps that made the plan smaller.
     pub steps: Vec<Step>,
-    /// Runs, including the replay of the original.
+    /// The number of runs, including the replay of the original.
     pub runs: u64,
     /// Whether the budget ran out, or the search was stopped, before the strategy had finished.
     pub cut_short: bool,
@@ -116,10 +117,14 @@ impl Shrinker {
             deadline_ns: None,
         };
         let best = trial.try_case(&exact_case(options, outcome)).ok_or_else(|| {
-            let text = format!("the faults that fired do not bring seed {seed} back; `verify` it");
+            let text = format!(
+                "cannot shrink seed {seed}: replaying its faults does not reproduce the failure; \
+                 check its determinism with `verify`"
+            );
             Error::new(exit::NONDETERMINISM, text)
         })?;
-        // These failures happen at an instant, which a smaller plan hardly moves.
+        // Safety violations and panics occur at a specific instant, which a smaller plan barely
+        // moves.
         let is_instant = matches!(failure.class, Class::Safety | Class::Panic);
         trial.deadline_ns = is_instant.then_some(best.virtual_ns + GRACE_NS);
         let result = ShrinkResult {
@@ -156,8 +161,8 @@ impl Shrinker {
     }
 }
 
-/// The faults and operations that remain of a failing seed after shrinking it for `time`. `None` if the seed
-/// does not fail, or its faults do not reproduce the failure.
+/// Shrinks a failing seed for `time`, and returns the numbers of remaining faults and operations.
+/// Returns `None` if the seed does not fail, or if its faults do not reproduce the failure.
 pub fn size(
     session: &Session,
     scenario: &Arc<Scenario>,
@@ -172,7 +177,7 @@ pub fn size(
     Some(shrinker.run(Budget::new(time, jobs), stop, &mut |_| ()).best.size())
 }
 
-/// The faults that fired in a run, as a case.
+/// Builds the case that replays exactly the faults that fired in a run.
 fn exact_case(options: &Options, outcome: &Outcome) -> Case {
     let plan = Plan {
         drawn: Vec::new(),
@@ -187,7 +192,7 @@ fn exact_case(options: &Options, outcome: &Outcome) -> Case {
 
 struct Search<'a> {
     trial: Trial,
-    /// What remains of the budget.
+    /// The remaining budget.
     budget: Budget,
     stop: Stop<'a>,
     progress: &'a mut dyn FnMut(&ShrinkResult),

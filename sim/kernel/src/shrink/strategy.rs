@@ -1,14 +1,21 @@
 //! The search for the smallest plan that fails in the same way.
 //!
-//! A pure strategy over a judge, who runs candidates and says which of them still fail. The order is that
-//! of the design: calm the weather and end the load early; drop faults; drop operations; wait for events
-//! instead of times where that is the sturdier description; narrow numbers. Dropping is delta debugging
-//! (Zeller and Hildebrandt 2002): halves, quarters, and so on down to single parts, until nothing can go.
-//! What is left may be stuck in one interleaving, so a last round drops under other interleavings too.
+//! The strategy runs nothing itself: a [`Judge`] runs the candidates and reports which still fail.
+//! The steps are:
 //!
-//! Candidates are taken in a fixed order: the first that fails wins, however many a judge runs at once, so
-//! what comes out depends on the judge's answers and on the budget alone. Left out: the smallest plan there
-//! is; changes of the cluster, of its configuration and of the seed.
+//! 1. Turn off latency jitter, and end the load phase early.
+//! 2. Drop faults, then client operations.
+//! 3. Replace fault times with triggering events, where that makes the failure more robust.
+//! 4. Reduce and round numbers.
+//!
+//! Dropping uses delta debugging (Zeller and Hildebrandt 2002): it removes halves, quarters and so
+//! on down to single items, until nothing can be removed. The result may be a local minimum of one
+//! interleaving, so a last round also tries other interleavings.
+//!
+//! Candidates have a fixed order, and the first that fails wins, however many run concurrently. The
+//! result therefore depends only on the judge's results and the budget.
+//!
+//! Not supported: finding the global minimum; changing the cluster, its configuration or the seed.
 
 mod narrow;
 
@@ -19,27 +26,30 @@ use seed::outcome::{Class, Outcome};
 use seed::plan::{Fired, Mask, Op, Plan, Sky, When};
 use seed::scenario::{Scenario, Symptom};
 
-/// With more faults or operations than these, other interleavings come before the finish.
+/// While a plan has more (faults, operations) than this, dropping is retried under other
+/// interleavings before triggers and numbers are simplified.
 const GOAL: (usize, usize) = (10, 50);
-/// With no more than these nobody needs yet another round after it.
+/// A plan with at most this many (faults, operations) needs no second pass of dropping.
 const ENOUGH: (usize, usize) = (3, 12);
-/// Under how many interleavings parts are dropped in each round before the finish, and after it.
+/// The number of interleavings to try per candidate in each round of dropping, for the first and
+/// the second pass.
 const ROUNDS: [&[usize]; 2] = [&[1, 4, 16], &[4, 16]];
-/// Other weaves under which descriptions are compared.
+/// The number of other interleavings used to compare an event trigger with a fixed time.
 const INTERLEAVINGS: usize = 4;
 
-/// A way to fail: the check that decided, and the class.
+/// The identity of a failure: the check that failed, and the class.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The check's word, or `kernel`.
+    /// The name of the check, or `kernel`.
     pub check: String,
-    /// The class.
+    /// The class of the failure, such as safety or liveness.
     pub class: Class,
 }
 
 impl Failure {
-    /// How a run failed, if it did: the first violation that the scenario does not expect decides. A run
-    /// that fails in no other way than its scenario shows has failed in that.
+    /// Returns how a run failed, or `None` if it did not. The first violation that the scenario
+    /// does not list as a symptom determines the check. If the run has only expected violations,
+    /// the first of those counts as a safety failure.
     pub fn of(outcome: &Outcome, scenario: &Scenario) -> Option<Failure> {
         let expected = |check: &str| {
             let symptoms = scenario.shows.iter().flat_map(|s| &s.symptoms);
@@ -54,8 +64,9 @@ impl Failure {
     }
 }
 
-/// The last event on the host itself before a line acted, if its draw had waited for such a word. `outcome`
-/// is of a run with the whole trace, whose load began at `from`.
+/// If `fault` was triggered by an event, returns a trigger for the last such event on one of the
+/// fault's own hosts before it fired. `outcome` must have a full trace, and `from` is the start of
+/// the load phase.
 pub fn waited(outcome: &Outcome, line: &Fired, from: Time) -> Option<When> {
     let (word, _) = line.trigger.split_once(" #")?;
     let before = |host: &String| {
@@ -72,20 +83,20 @@ pub fn waited(outcome: &Outcome, line: &Fired, from: Time) -> Option<When> {
 /// A plan and the interleaving under which it runs.
 #[derive(Clone, Debug, Default)]
 pub struct Case {
-    /// Exact lines only.
+    /// The plan, which has only exact faults and no random choices.
     pub plan: Plan,
     /// The interleaving.
     pub weave: u64,
 }
 
-/// A case that failed as it should.
+/// A case that reproduced the failure, with data from its run.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
-    /// The case.
+    /// The plan and interleaving that failed.
     pub case: Case,
-    /// Operations that were asked for until then.
+    /// The client operations that were issued before the run ended.
     pub asked: BTreeSet<Op>,
-    /// How long the load lasted at most, in nanoseconds.
+    /// An upper bound on the length of the load phase, in nanoseconds.
     pub load: Time,
     /// The run's virtual time, in nanoseconds.
     pub virtual_ns: Time,
@@ -94,25 +105,27 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// Faults and operations that are left.
+    /// Returns the numbers of remaining faults and operations.
     pub fn size(&self) -> (usize, usize) {
         (self.case.plan.exact.len(), self.asked.len())
     }
 }
 
-/// Who runs candidates.
+/// Runs candidates for the shrinking strategy.
 pub trait Judge {
-    /// How many cases it likes to run at once.
+    /// The preferred number of cases to run concurrently.
     fn width(&self) -> usize;
-    /// Runs cases: each that fails in the same way comes back. `None` once the budget is spent.
+    /// Runs the cases, and returns `Some` for each that reproduces the failure. Returns `None` once
+    /// the budget is exhausted.
     fn judge(&mut self, cases: &[Case]) -> Option<Vec<Option<Seen>>>;
-    /// For lines of the plan, by index, an event that says when they act.
+    /// Returns event triggers that could replace the fixed times of planned faults, with the index
+    /// of each fault.
     fn events(&mut self, case: &Case) -> Vec<(usize, When)>;
-    /// A step of the strategy made the plan smaller.
+    /// Called when a step of the strategy has made the plan smaller.
     fn improved(&mut self, step: &'static str, best: &Seen);
 }
 
-/// Shrinks what fails until nothing improves or the budget is spent.
+/// Shrinks a failing case until no step improves it or the budget is exhausted.
 pub fn shrink(start: Seen, judge: &mut dyn Judge) -> Seen {
     let mut work = Work { best: start, known: BTreeSet::new(), judge, spent: false, tried: 1 };
     work.step("calm weather", Work::calm);
@@ -129,7 +142,7 @@ pub fn shrink(start: Seen, judge: &mut dyn Judge) -> Seen {
         work.tried = 1;
         if improved || goal == GOAL {
             work.step("calm weather", Work::calm);
-            // A line whose time was rounded acts no longer where its event was.
+            // Look for triggers before rounding, which moves a fault away from its event.
             work.step("events for times", Work::wait);
             work.step("rounder numbers", Work::narrow);
         }
@@ -139,16 +152,17 @@ pub fn shrink(start: Seen, judge: &mut dyn Judge) -> Seen {
 
 struct Work<'a> {
     best: Seen,
-    /// All operations that a best run has asked for: those of which a mask can say something.
+    /// Every operation that any best run so far has issued. An operation mask is built over this
+    /// set.
     known: BTreeSet<Op>,
     judge: &'a mut dyn Judge,
     spent: bool,
-    /// Under how many interleavings each candidate is tried.
+    /// The number of interleavings under which each candidate is tried.
     tried: usize,
 }
 
 impl Work<'_> {
-    /// Does a step, and tells if it improved anything.
+    /// Runs a step, and notifies the judge if it improved the plan. Returns whether it did.
     fn step(&mut self, name: &'static str, act: impl FnOnce(&mut Self) -> bool) -> bool {
         let improved = !self.spent && act(self);
         if improved {
@@ -157,12 +171,12 @@ impl Work<'_> {
         improved
     }
 
-    /// Repeats a step for as long as it improves something, and so many times at most.
+    /// Repeats a step while it improves the plan, at most `limit` times.
     fn repeat(&mut self, most: usize, step: impl Fn(&mut Self) -> bool) -> bool {
         (0..most).take_while(|_| step(self)).count() > 0
     }
 
-    /// Drops faults and operations until neither goes.
+    /// Drops faults and operations until no more can be removed.
     fn drop_parts(&mut self) -> bool {
         let mut improved = false;
         loop {
@@ -174,7 +188,8 @@ impl Work<'_> {
         }
     }
 
-    /// Takes the first of the plans that fails; returns its position.
+    /// Adopts the first of `plans` that reproduces the failure as the new best, and returns its
+    /// index.
     fn first(&mut self, plans: Vec<Plan>) -> Option<usize> {
         let own = self.best.case.weave;
         let others = (0..).filter(|w| *w != own).take(self.tried - 1);
@@ -199,7 +214,7 @@ impl Work<'_> {
         None
     }
 
-    /// Takes a plan if it fails.
+    /// Adopts `plan` as the new best if it reproduces the failure, and returns whether it did.
     fn takes(&mut self, plan: Plan) -> bool {
         self.first(vec![plan]).is_some()
     }
@@ -213,7 +228,8 @@ impl Work<'_> {
         plan.sky != Sky::Calm && self.takes(Plan { sky: Sky::Calm, ..plan })
     }
 
-    /// Ends the load after an eighth, a quarter, a half or three quarters of its time.
+    /// Tries to end the load phase after an eighth, a quarter, a half or three quarters of its
+    /// length.
     fn shorten(&mut self) -> bool {
         self.repeat(usize::MAX, |work| {
             let plan = work.plan();
@@ -231,16 +247,16 @@ impl Work<'_> {
         self.reduce(lines, &build, &|_, _| true)
     }
 
-    /// Whole clients first, then single operations.
+    /// Drops whole clients first, then single operations.
     fn drop_ops(&mut self) -> bool {
-        // Of what a mask that keeps leaves out nobody asks, and all else is in here.
+        // An operation that a `Mask::Keeps` omits is never issued, and all others are in this set.
         self.known.extend(self.best.asked.iter().copied());
         let known = self.known.clone();
         let build = |plan: &Plan, groups: &[BTreeSet<Op>]| {
             let kept = groups.iter().flatten().copied().collect();
             Plan { mask: Mask::keeping(&kept, &known), ..plan.clone() }
         };
-        // What nobody came to ask for can go at once.
+        // Operations that the run no longer issues can be dropped without testing.
         let asked = |op: &BTreeSet<Op>, seen: &Seen| !op.is_disjoint(&seen.asked);
         let kept = &self.best.asked;
         let clients: BTreeSet<u64> = kept.iter().map(|op| op.0).collect();
@@ -255,8 +271,9 @@ impl Work<'_> {
         self.reduce(singles, &build, &asked) || improved
     }
 
-    /// Leaves out parts: all of them, halves, quarters, down to one at a time, until none can go.
-    /// `stays` says of a part that is left whether it still matters.
+    /// Delta debugging: tries to remove all parts, then halves, quarters and so on down to single
+    /// parts, until none can be removed. After each removal, the parts for which `is_relevant` is
+    /// false are dropped too.
     fn reduce<T: Clone>(
         &mut self,
         mut parts: Vec<T>,
@@ -280,7 +297,8 @@ impl Work<'_> {
                     Some(i) => {
                         at = starts[i];
                         parts.drain(at..(at + size).min(parts.len()));
-                        // The parts before `at` are behind us already; how many of them go, `at` goes back.
+                        // The parts before `at` have been tried. Move `at` back by the number of
+                        // them that are dropped.
                         let gone = parts[..at].iter().filter(|p| !stays(p, &self.best)).count();
                         parts.retain(|p| stays(p, &self.best));
                         at -= gone;
@@ -297,7 +315,7 @@ impl Work<'_> {
         improved
     }
 
-    /// Under how many other interleavings a case fails too.
+    /// Counts the other interleavings under which a case also fails.
     fn elsewhere(&mut self, case: &Case) -> usize {
         let others = (0..).filter(|w| *w != case.weave).take(INTERLEAVINGS);
         let cases: Vec<Case> =
@@ -312,7 +330,8 @@ impl Work<'_> {
         count
     }
 
-    /// A line waits for an event where the plan then fails under more interleavings than with a time.
+    /// Replaces a fault's fixed time with an event trigger if the plan then fails under more
+    /// interleavings.
     fn wait(&mut self) -> bool {
         let case = self.best.case.clone();
         let mut sturdy = self.elsewhere(&case);

@@ -1,5 +1,5 @@
-//! Runs one candidate, and decides whether it fails as the original did: in the same check and class, and
-//! with the same verdict.
+//! Runs one shrink candidate, and decides whether it fails like the original: with the same check,
+//! class and verdict.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use seed::scenario::Scenario;
 
 use super::strategy::{Case, Failure, Seen, waited};
 
-/// How candidates are run, and how they have to fail.
+/// The settings for running candidates, and the failure that they must reproduce.
 pub(super) struct Trial {
     pub scenario: Arc<Scenario>,
     pub registry: &'static Registry,
@@ -22,7 +22,7 @@ pub(super) struct Trial {
     pub failure: Failure,
     /// The original's verdict. A candidate may also be [`Verdict::Shown`].
     pub verdict: Verdict,
-    /// The virtual time at which a candidate is given up.
+    /// The virtual time at which a candidate run is abandoned.
     pub deadline_ns: Option<u64>,
 }
 
@@ -57,7 +57,8 @@ impl Trial {
         })
     }
 
-    /// For the lines of the plan that have a fixed time, by index: the event that triggered them, if any.
+    /// Returns the index and triggering event of each planned fault that has a fixed time but was
+    /// originally triggered by an event.
     pub fn triggers(&self, case: &Case) -> Vec<(usize, When)> {
         let Some(outcome) = self.run(case, Trace::Full) else { return Vec::new() };
         let boot = nanos(self.scenario.head.boot);

@@ -1,16 +1,19 @@
-//! What follows from a study's table: which cells keep the constraints, which of them are on the Pareto
-//! front, and which is recommended, in one sentence with its margin and its price.
+//! Draws conclusions from a study's table: which cells meet the constraints, which are on the
+//! Pareto front, and which one is recommended.
 //!
-//! A constraint bounds a mean. A cell is on the front if it keeps the constraints and no other cell that
-//! does is as good in every column of `[pareto]` and better in one, means compared; with `by` in
-//! `[recommend]` each group has its own front. Recommended is the cell with the least mean among those that
-//! keep the constraints, the earlier of equals; every cell whose difference to it may be nothing is named as
-//! well, for noise makes no winner. If there is none, its margin is the difference to the next best. Its
-//! price and gain are those of the step from the cell that it is compared with. All differences are paired by
-//! seed (`statistics`), and where an interval holds 0 the sentence says that these seeds cannot tell. It says
-//! so too where the interval of the recommended cell goes beyond a bound that its mean keeps.
+//! A constraint bounds a mean. A cell is on the front if it meets the constraints, and no other
+//! such cell has means that are at least as good in every `[pareto]` column and better in one. With
+//! `by` in `[recommend]`, each group has its own front.
 //!
-//! Left out: corrections for having compared many cells; a margin is that of one comparison.
+//! The recommended cell has the lowest mean among those that meet the constraints; ties go to the
+//! earlier cell. Cells that do not differ significantly from it are named too, so that noise does
+//! not pick a winner. If there are none, the text gives the margin to the next best cell. The cost
+//! (`price`) and benefit (`gain`) are relative to a baseline cell (`against`).
+//!
+//! All differences are paired by seed (`statistics`). The text states when a confidence interval
+//! contains 0, and when the recommended cell's mean meets a bound but its interval does not.
+//!
+//! Not supported: correction for multiple comparisons. Each margin is that of a single comparison.
 
 use super::column::{figure, shown_in};
 use super::definition::{Constraint, Recommend, Study};
@@ -18,19 +21,20 @@ use super::design::spoken;
 use super::statistics::{Estimate, Summary, difference, removed};
 use seed::check::Unit;
 
-/// What a cell came to.
+/// The measurements of one cell of a study.
 #[derive(Clone, Debug, Default)]
 pub struct Cell {
-    /// Values of the parameters.
+    /// The cell's value for each parameter.
     pub params: Vec<String>,
-    /// By column, then by seed; `None` where the seed did not measure it.
+    /// The measured values, indexed by column and then by seed. `None` if the seed lacks the
+    /// metric.
     pub values: Vec<Vec<Option<f64>>>,
-    /// By column; `None` where no seed measured it.
+    /// The statistics of each column. `None` if no seed has the metric.
     pub summaries: Vec<Option<Summary>>,
 }
 
 impl Cell {
-    /// Sums up what the seeds measured.
+    /// Creates a cell, and computes the statistics of each column.
     pub fn of(params: Vec<String>, values: Vec<Vec<Option<f64>>>) -> Cell {
         let summary =
             |v: &Vec<Option<f64>>| Summary::of(&v.iter().copied().flatten().collect::<Vec<_>>());
@@ -43,7 +47,8 @@ impl Cell {
         self.summaries[column].as_ref().map(|s| s.mean)
     }
 
-    /// What the seeds that both cells have measured, this one's first.
+    /// Returns (this cell's value, the other's value) for each seed that has the metric in both
+    /// cells.
     fn pairs(&self, other: &Cell, column: usize) -> Vec<(f64, f64)> {
         let both = self.values[column].iter().zip(&other.values[column]);
         both.filter_map(|(a, b)| Some(((*a)?, (*b)?))).collect()
@@ -53,39 +58,40 @@ impl Cell {
 /// A study's table.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
-    /// In the order of the design.
+    /// The cells, in the order of the study's design.
     pub cells: Vec<Cell>,
-    /// By column; `None` where no seed of any cell measured it.
+    /// The unit of each column. `None` if no run has the metric.
     pub units: Vec<Option<Unit>>,
 }
 
-/// What is recommended to one group of cells.
+/// The recommendation for one group of cells.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advice {
-    /// The values that make the group: (parameter, value).
+    /// The (parameter, value) pairs that define the group.
     pub group: Vec<(String, String)>,
-    /// The recommended cell; `None` if none keeps the constraints.
+    /// The index of the recommended cell, or `None` if no cell meets the constraints.
     pub cell: Option<usize>,
-    /// Cells that these seeds cannot tell from it.
+    /// The cells that do not differ significantly from the recommended one.
     pub as_good: Vec<usize>,
-    /// The sentence.
+    /// The recommendation as text for the user.
     pub text: String,
 }
 
 impl Advice {
-    /// Whether a cell is the recommended one, or as good.
+    /// Whether `cell` is the recommended cell, or does not differ significantly from it.
     pub fn names(&self, cell: usize) -> bool {
         self.cell == Some(cell) || self.as_good.contains(&cell)
     }
 }
 
 impl Table {
-    /// The unit of a column, as JSON names it.
+    /// The unit of a column, as it appears in JSON.
     pub fn unit(&self, study: &Study, column: usize) -> String {
         self.units[column].map_or(String::new(), |unit| study.columns[column].unit(unit))
     }
 
-    /// A constraint whose bound is in another unit than its column, and what is wrong with it.
+    /// Returns an error message for the first constraint whose bound has a different unit than its
+    /// column.
     pub fn mismatch(&self, study: &Study) -> Option<String> {
         study.constraints.iter().find_map(|c| {
             let column = &study.columns[c.column];
@@ -95,23 +101,29 @@ impl Table {
             let name = &column.name;
             let told = column.unit(unit);
             let wrong = c.unit != needs && !(c.unit.is_none() && c.bound == 0.0);
-            wrong.then(|| format!("constraint `{}`: {name} is in {told}", c.text))
+            wrong.then(|| {
+                format!(
+                    "constraint `{}`: the bound has the wrong unit; {name} is measured in {told}",
+                    c.text
+                )
+            })
         })
     }
 
-    /// The constraints that a cell breaks. What was not measured breaks none, and keeps none.
+    /// Returns the constraints that a cell violates. A constraint on an unmeasured column is
+    /// neither violated nor met.
     pub fn broken<'a>(&self, study: &'a Study, cell: usize) -> Vec<&'a Constraint> {
         let breaks = |c: &&Constraint| self.cells[cell].mean(c.column).is_some_and(|m| !c.holds(m));
         study.constraints.iter().filter(breaks).collect()
     }
 
-    /// Whether a cell was measured to keep every constraint.
+    /// Whether a cell has measurements that meet every constraint.
     fn keeps(&self, study: &Study, cell: usize) -> bool {
         let kept = |c: &Constraint| self.cells[cell].mean(c.column).is_some_and(|m| c.holds(m));
         study.constraints.iter().all(kept)
     }
 
-    /// Which cells are on the Pareto front of their group.
+    /// Returns, for each cell, whether it is on the Pareto front of its group.
     pub fn front(&self, study: &Study) -> Vec<bool> {
         let by = study.recommend.as_ref().map_or(&[][..], |r| &r.by);
         let keeps: Vec<bool> = (0..self.cells.len()).map(|i| self.keeps(study, i)).collect();
@@ -136,7 +148,7 @@ impl Table {
         by.iter().all(|p| self.cells[a].params[*p] == self.cells[b].params[*p])
     }
 
-    /// What is recommended, group by group.
+    /// Returns the recommendation for each group of cells.
     pub fn advice(&self, study: &Study) -> Vec<Advice> {
         let Some(recommend) = &study.recommend else { return Vec::new() };
         let mut out = Vec::new();
@@ -195,12 +207,13 @@ impl Table {
         Advice { group: names, cell: Some(best), as_good, text }
     }
 
-    /// How much more of a column the second cell has, paired by seed.
+    /// Estimates the mean of `to` minus the mean of `from` in a column, paired by seed.
     fn gap(&self, column: usize, from: usize, to: usize) -> Option<Estimate> {
         difference(&self.cells[from].pairs(&self.cells[to], column))
     }
 
-    /// Which cells are as good as the best, each with its difference if there is any.
+    /// Describes the cells that do not differ significantly from the best, each with its difference
+    /// unless that is zero.
     fn equals(
         &self,
         study: &Study,
@@ -218,24 +231,25 @@ impl Table {
         };
         let all: Vec<String> = as_good.iter().map(one).collect();
         let name = study.columns[column].spoken();
-        format!("As to {name}, these seeds tell no difference to {}.", all.join("; "))
+        format!("There is no significant difference in {name} from {}.", all.join("; "))
     }
 
-    /// Why no cell of a group is recommended.
+    /// Explains why no cell of a group is recommended.
     fn why_none(&self, study: &Study, column: usize, group: &[usize]) -> String {
         let needed = [column].into_iter().chain(study.constraints.iter().map(|c| c.column));
         let mut absent = needed.filter(|c| group.iter().all(|i| self.cells[*i].mean(*c).is_none()));
         if let Some(absent) = absent.next() {
-            return format!("{} was measured in no run", study.columns[absent].name);
+            return format!("no run measured {}", study.columns[absent].name);
         }
         if group.iter().any(|i| self.keeps(study, *i)) {
             let name = &study.columns[column].name;
-            return format!("in cells that keep the constraints {name} was measured in no run");
+            return format!("no run measured {name} in the cells that meet the constraints");
         }
-        "no cell keeps the constraints".to_string()
+        "no cell meets the constraints".to_string()
     }
 
-    /// Constraints that a cell keeps by its mean, while the mean's interval goes beyond the bound.
+    /// Describes each constraint that a cell's mean meets, but whose bound is inside the mean's
+    /// confidence interval.
     fn doubts(&self, study: &Study, cell: usize) -> Vec<String> {
         let doubt = |c: &Constraint| {
             let s = self.cells[cell].summaries[c.column].as_ref()?;
@@ -247,14 +261,14 @@ impl Table {
             let amount = self.amount(study, c.column, mean, Sign::Left);
             let name = study.columns[c.column].spoken();
             Some(format!(
-                "These seeds cannot tell that it keeps {}: its {name} is {amount}.",
+                "There are too few seeds to confirm {}: the mean of {name} is {amount}.",
                 c.text
             ))
         };
         study.constraints.iter().filter_map(doubt).collect()
     }
 
-    /// How far behind the next best cell is.
+    /// Describes the margin between the best cell and the next best.
     fn margin(
         &self,
         study: &Study,
@@ -266,14 +280,16 @@ impl Table {
         let told = self.differing(study, next, group, &recommend.by);
         let name = study.columns[column].spoken();
         let Some(gap) = self.gap(column, best, next) else {
-            return format!("No seed compares it with {told}.");
+            return format!("It cannot be compared with {told}, because no seed measured both.");
         };
-        let doubt = if gap.has_interval() { "" } else { ", by too few seeds for an interval" };
+        let doubt =
+            if gap.has_interval() { "" } else { " (too few seeds for a confidence interval)" };
         let gap = self.amount(study, column, gap, Sign::Shown);
-        format!("The next best, {told}, has {gap} of {name}{doubt}.")
+        format!("The next best, {told}, differs in {name} by {gap}{doubt}.")
     }
 
-    /// Price and gain of the step from a cell to the recommended one, which differ in `row`'s values.
+    /// Describes the cost and benefit of moving from a baseline to the recommended cell. The
+    /// baseline is the recommended cell with the values in `row` substituted.
     fn step(
         &self,
         study: &Study,
@@ -282,7 +298,7 @@ impl Table {
         best: usize,
     ) -> Option<String> {
         let to = &self.cells[best];
-        // A row that names another group's values is of that group.
+        // Skip a baseline whose values belong to another group.
         let foreign = |p: &usize| row[*p].as_ref().is_some_and(|v| *v != to.params[*p]);
         if recommend.by.iter().any(foreign) {
             return None;
@@ -291,7 +307,7 @@ impl Table {
             row.iter().zip(&to.params).map(|(want, own)| want.as_ref().unwrap_or(own)).collect();
         let from = self.cells.iter().position(|c| c.params.iter().eq(wanted.iter().copied()))?;
         if from == best {
-            return Some("The row to compare with is this cell.".to_string());
+            return Some("This cell is also the baseline.".to_string());
         }
         let differ: Vec<usize> =
             (0..to.params.len()).filter(|p| self.cells[from].params[*p] != to.params[*p]).collect();
@@ -311,26 +327,26 @@ impl Table {
         let broken: Vec<&str> = broken.iter().map(|c| c.text.as_str()).collect();
         if !broken.is_empty() {
             return Some(format!(
-                "{a} to {b} {}; {a} breaks {}.",
+                "Going from {a} to {b} {}; {a} violates {}.",
                 parts.join(" and "),
                 broken.join(", ")
             ));
         }
-        Some(format!("{a} to {b} {}.", parts.join(" and ")))
+        Some(format!("Going from {a} to {b} {}.", parts.join(" and ")))
     }
 
     fn price(&self, study: &Study, column: usize, (from, to): (usize, usize)) -> Option<String> {
         let name = study.columns[column].spoken();
         let gap = self.gap(column, from, to)?;
         Some(if gap.value == 0.0 && gap.may_be_zero() {
-            format!("leaves {name} as it is")
+            format!("leaves {name} unchanged")
         } else if gap.may_be_zero() {
             let told = self.amount(study, column, gap, Sign::Shown);
-            format!("makes no difference to {name} that these seeds can tell ({told})")
+            format!("does not change {name} significantly ({told})")
         } else if gap.value > 0.0 {
-            format!("costs {} of {name}", self.amount(study, column, gap, Sign::Shown))
+            format!("changes {name} by {}", self.amount(study, column, gap, Sign::Shown))
         } else {
-            format!("saves {} of {name}", self.amount(study, column, gap.reversed(), Sign::Left))
+            format!("reduces {name} by {}", self.amount(study, column, gap.reversed(), Sign::Left))
         })
     }
 
@@ -340,25 +356,21 @@ impl Table {
         let Some(share) = removed(&pairs) else {
             let gap = difference(&pairs)?;
             if pairs.iter().all(|p| *p == (0.0, 0.0)) {
-                return Some(format!("there are no {name} in either"));
+                return Some(format!("leaves {name} at zero"));
             }
             let told = self.amount(study, column, gap, Sign::Shown);
             return Some(format!("changes {name} by {told}"));
         };
         let percent = |e: Estimate| {
             let [value, low, high] = [e.value, e.low, e.high].map(whole);
-            if e.has_interval() {
-                format!("{value} % [{low}, {high}]")
-            } else {
-                format!("{value} %")
-            }
+            if e.has_interval() { format!("{value}% [{low}, {high}]") } else { format!("{value}%") }
         };
         Some(if share.may_be_zero() {
-            format!("removes no share of {name} that these seeds can tell ({})", percent(share))
+            format!("does not change {name} significantly ({})", percent(share))
         } else if share.value > 0.0 {
-            format!("removes {} of {name}", percent(share))
+            format!("reduces {name} by {}", percent(share))
         } else {
-            format!("adds {} to {name}", percent(share.reversed()))
+            format!("increases {name} by {}", percent(share.reversed()))
         })
     }
 
@@ -374,7 +386,7 @@ impl Table {
         format!("{} [{low}, {high}]", value.trim_end())
     }
 
-    /// A cell by those of its values that set it apart within its group.
+    /// Labels a cell with the values of the parameters that vary within its group.
     fn differing(&self, study: &Study, cell: usize, group: &[usize], by: &[usize]) -> String {
         let varies = |p: &usize| {
             let values = group.iter().map(|i| &self.cells[*i].params[*p]);
@@ -388,7 +400,7 @@ impl Table {
         }
     }
 
-    /// Values of a cell, with their names.
+    /// Formats the names and values of the given parameters of a cell.
     fn told(&self, study: &Study, cell: usize, params: &[usize]) -> String {
         let value = |p: &usize| spoken(&self.cells[cell].params[*p]);
         let named = |p: &usize| format!("{} {}", study.params[*p].name.replace('_', " "), value(p));
@@ -396,13 +408,13 @@ impl Table {
     }
 }
 
-/// A share in whole percent; what is rounded away has no sign.
+/// Rounds a percentage to an integer, without a negative zero.
 fn whole(percent: f64) -> String {
     let text = format!("{percent:.0}");
     if text == "-0" { "0".to_string() } else { text }
 }
 
-/// Whether an amount that is more than 0 gets its sign.
+/// Whether a positive amount is printed with a plus sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sign {
     Shown,

@@ -1,10 +1,12 @@
-//! A study as it was asked for: its file, and what `--set` makes of it. A parameter's name gives that
-//! parameter one value, and any other key goes to the scenario, as `--set` of `run`; a key that a parameter
-//! sets is refused, since every cell would set it again. All cells are read before the first run, so that a
-//! value that is not allowed is known at once, with the cell that has it.
+//! Loads a study and applies `--set` to it.
 //!
-//! A cell is known by the hash of its inputs: the scenario's values in force and the measures' words. Which
-//! program runs it is recorded by `directory`.
+//! Setting a parameter fixes it to one value. Any other key is set in the scenario, as with
+//! `run --set`. A key that a parameter sets is rejected, because every cell would override it. All
+//! cells are loaded before the first run, so an invalid value is reported immediately, together
+//! with its cell.
+//!
+//! A cell is identified by the hash of its inputs: the scenario's effective values and the names of
+//! the metrics. The `directory` module records which build ran it.
 
 use std::sync::Arc;
 
@@ -25,18 +27,18 @@ use crate::session::Session;
 /// A study and its cells.
 #[derive(Clone, Debug)]
 pub struct LoadedStudy {
-    /// The study.
+    /// The study's definition.
     pub study: Study,
-    /// Values of the parameters, cell by cell.
+    /// The parameter values of each cell.
     pub cells: Vec<Vec<String>>,
-    /// What was set, as it was typed.
+    /// All `--set` arguments, as given on the command line.
     pub typed: Vec<(String, String)>,
-    /// Keys of the scenario that were set besides.
+    /// The `--set` arguments that are scenario keys rather than parameters.
     sets: Vec<(String, String)>,
 }
 
 impl LoadedStudy {
-    /// A study by name or path, with what was set.
+    /// Loads a study by name or path, and applies its `--set` arguments.
     pub fn new(session: &Session, spec: &StudySpec) -> Result<LoadedStudy, Error> {
         let study = spec.load(session)?;
         let sets = &spec.sets;
@@ -44,7 +46,9 @@ impl LoadedStudy {
         let mut others = Vec::new();
         for (key, value) in sets {
             if value.is_empty() || value.contains('=') {
-                return Err(Error::usage(format!("--set: `{key}={value}` is not NAME=VALUE")));
+                return Err(Error::usage(format!(
+                    "--set: expected NAME=VALUE, found `{key}={value}`"
+                )));
             }
             match study.param(key) {
                 Some(param) if fixed.iter().any(|(known, _)| *known == param) => {
@@ -54,7 +58,7 @@ impl LoadedStudy {
                 None => others.push((key.clone(), value.clone())),
             }
         }
-        // What is wrong with the scenario is told of its first cell.
+        // An error in the scenario is reported later, for the first cell.
         if let Ok(scenario) = session.scenario(&study.scenario, &[]) {
             clash(&study, &scenario, &others)?;
         }
@@ -62,12 +66,13 @@ impl LoadedStudy {
         Ok(LoadedStudy { study, cells, typed: sets.to_vec(), sets: others })
     }
 
-    /// What a cell sets in the scenario; what was typed counts more than what the study's file sets.
+    /// Returns the scenario keys that a cell sets. The command line takes precedence over the study
+    /// file.
     pub fn sets_of(&self, cell: usize) -> Vec<(String, String)> {
         [self.study.sets_of(&self.cells[cell]), self.sets.clone()].concat()
     }
 
-    /// The scenario of a cell.
+    /// Loads the scenario of a cell.
     pub fn scenario(&self, session: &Session, cell: usize) -> Result<Arc<Scenario>, Error> {
         let values = &self.cells[cell];
         let sets = self.sets_of(cell);
@@ -94,10 +99,11 @@ impl LoadedStudy {
         })
     }
 
-    /// What is wrong with the study's file, and where, if it is that and not what was typed: a scenario that
-    /// is none, or a key or a value that the file sets.
+    /// Attributes the error `text` to the study's definition, if that names an unknown scenario or
+    /// sets the offending key or value. Returns the location and the message, or `None` if the
+    /// error is not the definition's, such as one from `--set`.
     fn written(&self, text: &str) -> Option<(String, String)> {
-        if text.starts_with("no scenario `") {
+        if text.starts_with("unknown scenario `") {
             return Some((self.study.place.clone(), text.to_string()));
         }
         let text = &text.strip_prefix("--set: ")?.replace("--set: ", "");
@@ -110,8 +116,9 @@ impl LoadedStudy {
             return None;
         }
         let own = self.study.params.iter().find(|p| p.keys.iter().any(|k| names(k)));
-        // A value that was typed for a parameter is not the file's; its key is.
-        let value = |name: &str| typed(name) && !text.contains("no key `");
+        // If `--set` fixed the parameter, a bad value comes from the command line, but a bad key
+        // still comes from the file.
+        let value = |name: &str| typed(name) && !text.contains("unknown key `");
         match own {
             Some(param) if value(&param.name) => None,
             Some(param) => Some((param.place.clone(), text.to_string())),
@@ -122,13 +129,16 @@ impl LoadedStudy {
         }
     }
 
-    /// A key that is none may have been meant to be a parameter.
+    /// If the error `text` is about an unknown `--set` key that resembles a parameter, returns a
+    /// message that suggests the parameter.
     fn param_meant(&self, text: &str) -> Option<String> {
         let params = || self.study.params.iter().map(|p| p.name.as_str());
-        let unknown = self.sets.iter().find(|(k, _)| text.contains(&format!("no key `{k}`")))?;
+        let unknown =
+            self.sets.iter().find(|(k, _)| text.contains(&format!("unknown key `{k}`")))?;
         let near = nearest(&unknown.0, params())?;
         Some(format!(
-            "--set: `{}` is no parameter of {} and no key of {}; did you mean `{near}`?",
+            "--set: `{}` is neither a parameter of study {} nor a key of scenario {}; did you \
+             mean `{near}`?",
             unknown.0, self.study.name, self.study.scenario
         ))
     }
@@ -153,8 +163,8 @@ impl LoadedStudy {
     }
 }
 
-/// Refuses a key that was typed if a parameter sets it too, under whatever name: one of the two would be
-/// without effect, and the table would not show it.
+/// Rejects a `--set` or `--vary` key that a parameter also sets, under any spelling. One of the two
+/// would have no effect, and the table would not show that.
 fn clash(study: &Study, scenario: &Scenario, sets: &[(String, String)]) -> Result<(), Error> {
     let whole = |key: &String| whole_key(scenario, key).unwrap_or_else(|| key.clone());
     let params = || study.params.iter().enumerate();
@@ -164,7 +174,7 @@ fn clash(study: &Study, scenario: &Scenario, sets: &[(String, String)]) -> Resul
         let sets_it = |param: &Param| param.keys.iter().any(|k| whole(k) == whole(key));
         if let Some((_, param)) = params().find(|(at, param)| Some(*at) != own && sets_it(param)) {
             return Err(Error::usage(format!(
-                "{}: `{key}` is set by every cell of {}; its parameter is `{}`",
+                "{}: `{key}` is set by every cell of study {}; use its parameter `{}` instead",
                 if own.is_some() { "--vary" } else { "--set" },
                 study.name,
                 param.name

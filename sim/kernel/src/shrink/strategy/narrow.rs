@@ -1,24 +1,25 @@
-//! Narrowing: numbers of a plan that was shrunk become small and round, hosts and survivors fewer, one line
-//! after the other, as long as the plan still fails. A round number tells a reader that nothing hangs on
-//! its digits; one that stays crooked, that something does.
+//! Simplifies the values of a shrunk plan, one fault at a time, while the plan still fails. Numbers
+//! become smaller and rounder, and the lists of hosts and of surviving data become shorter. A round
+//! number shows the reader that its exact value does not matter; one that stays precise shows that
+//! it does.
 
 use super::Work;
 use seed::Time;
 use seed::plan::{Fired, Plan, When, simpler};
 
-/// Times are rounded to these, the coarsest first: from 1 s to 1 us.
+/// The granularities that times are rounded to, from 1 s down to 1 us.
 const STEPS: [Time; 7] =
     [1_000_000_000, 100_000_000, 10_000_000, 1_000_000, 100_000, 10_000, 1_000];
-/// How often a number is halved at most.
+/// The maximum number of times that a number is halved.
 const HALVINGS: usize = 8;
 
-/// Coarser forms of a time, the coarsest first.
+/// Returns the rounded forms of a time, coarsest first.
 fn rounder(ns: Time) -> impl Iterator<Item = Time> {
     let to = move |step: Time| (ns.saturating_add(step / 2) / step) * step;
     STEPS.into_iter().map(to).filter(move |r| *r > 0).take_while(move |r| *r != ns)
 }
 
-/// A line that acts at another time no longer says what it once waited for.
+/// Moves a fault to another time, and clears its recorded trigger, which no longer applies.
 fn moved(line: &mut Fired, at: Time) {
     line.at = at;
     line.trigger.clear();
@@ -42,7 +43,7 @@ impl Work<'_> {
         improved
     }
 
-    /// A rounder time, or a rounder delay after the event that a line waits for: its time says nothing then.
+    /// Rounds the time of a fault or, if an event triggers it, the delay after that event.
     fn rounded(&mut self, i: usize) -> bool {
         let values = |line: &Fired| match line.when {
             Some(When::Event { after, .. }) if after > 0 => {
@@ -58,7 +59,8 @@ impl Work<'_> {
         self.changed(i, values, put)
     }
 
-    /// The first of the values of a line under which the plan fails.
+    /// Tries each candidate value for fault `i`, and adopts the first with which the plan still
+    /// fails.
     fn changed<T>(
         &mut self,
         i: usize,
@@ -75,7 +77,7 @@ impl Work<'_> {
         !self.spent && self.first(plans).is_some()
     }
 
-    /// All lines with a time act sooner, so that nobody waits for the first.
+    /// Moves all faults with a fixed time earlier, to shorten the wait before the first one.
     fn sooner(&mut self) -> bool {
         self.repeat(HALVINGS, |work| {
             let plan = work.plan();
@@ -109,7 +111,8 @@ impl Work<'_> {
         })
     }
 
-    /// What a power loss does not name loses all; so nothing is said of most files.
+    /// Removes entries from the list of data that survives a power loss. An unlisted file loses all
+    /// of its unsynced data, so most files need no entry.
     fn fewer_survivors(&mut self, i: usize) -> bool {
         self.repeat(usize::MAX, |work| {
             let survivors = &work.plan().exact[i].survivors;
@@ -118,7 +121,7 @@ impl Work<'_> {
             if flat.is_empty() {
                 return false;
             }
-            // Nothing of all, then nothing of one after the other.
+            // First try removing all entries, then each one in turn.
             let leave = |gone: Option<usize>| {
                 let mut left: Vec<(String, Vec<_>)> = Vec::new();
                 for (n, (host, s)) in flat.iter().enumerate() {
@@ -167,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rounder_is_coarsest_first_and_ends_at_itself() {
+    fn roundings_are_coarsest_first_and_exclude_the_input() {
         let all: Vec<Time> = rounder(1_234_567_890).collect();
         assert_eq!(all[0], 1_000_000_000);
         assert_eq!(all[1], 1_200_000_000);

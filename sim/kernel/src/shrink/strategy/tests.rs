@@ -1,15 +1,15 @@
-//! The strategy against judges whose answer is known: what matters is left, all else goes, and what a
-//! judge cannot tell apart is made plain. Nothing runs here; how candidates are run is the command's
-//! business.
+//! Tests the strategy against fake judges with a known failure condition. The necessary faults and
+//! operations must remain, all others must be dropped, and irrelevant values must be simplified. No
+//! simulation runs here.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// What fails, by the case and by the operations that are asked for under it.
+/// A predicate that decides whether a case fails, given the operations that it issues.
 type Fails<'a> = &'a dyn Fn(&Case, &BTreeSet<Op>) -> bool;
 
-/// Knows what fails, and counts its runs.
+/// A judge that evaluates a predicate instead of running a simulation, and counts its runs.
 struct Knows<'a> {
     fails: Fails<'a>,
     width: usize,
@@ -34,7 +34,7 @@ impl<'a> Knows<'a> {
         })
     }
 
-    /// Shrinks a plan of these lines.
+    /// Shrinks a plan that consists of these faults.
     fn shrinks(&mut self, exact: Vec<Fired>) -> Seen {
         let plan = Plan { exact, ..Plan::default() };
         let start = self.seen(&Case { plan, weave: 0 }).expect("the original fails");
@@ -52,7 +52,7 @@ impl Judge for Knows<'_> {
         (self.runs <= self.budget).then(|| cases.iter().map(|case| self.seen(case)).collect())
     }
 
-    /// Of lines that still know what they waited for.
+    /// Returns a trigger for each fault whose recorded trigger has not been cleared.
     fn events(&mut self, case: &Case) -> Vec<(usize, When)> {
         let event = |line: &Fired| {
             let word = line.trigger.split_once(" #")?.0.to_string();
@@ -77,19 +77,19 @@ fn line(n: u64) -> Fired {
     }
 }
 
-/// The lines of a case, by `origin.0`.
+/// Returns the id (`origin.0`) of each fault in a case.
 fn lines(case: &Case) -> Vec<u64> {
     case.plan.exact.iter().map(|line| line.origin.0).collect()
 }
 
-/// Whether a case has all of these lines.
+/// Whether a case contains all of these fault ids.
 fn has(case: &Case, all: &BTreeSet<u64>) -> bool {
     all.is_subset(&lines(case).into_iter().collect())
 }
 
 proptest! {
     #[test]
-    fn exactly_what_matters_is_left_however_many_run_at_once(
+    fn only_necessary_parts_remain_at_any_concurrency(
         needs in prop::collection::btree_set(0u64..30, 0..6),
         chosen in prop::collection::btree_set(0u64..200, 0..9),
         width in 1usize..5,
@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_the_budget_what_comes_out_fails(budget in 0usize..300) {
+    fn result_still_fails_for_any_budget(budget in 0usize..300) {
         let needs = BTreeSet::from([3, 9]);
         let ops = BTreeSet::from([(5, 5), (0, 70)]);
         let fails = |case: &Case, asked: &BTreeSet<Op>| has(case, &needs) && ops.is_subset(asked);
@@ -116,9 +116,9 @@ proptest! {
 }
 
 #[test]
-fn events_are_tried_while_a_line_still_knows_what_it_waited_for() {
-    // Under interleaving 0 the plan fails however it is written; under others only if its line waits for an
-    // event.
+fn event_triggers_are_tried_before_times_are_rounded() {
+    // Under interleaving 0 the plan always fails. Under the others it fails only if an event
+    // triggers its fault.
     let fails = |case: &Case, _: &BTreeSet<Op>| match case.plan.exact.as_slice() {
         [line] => case.weave == 0 || line.when.is_some(),
         _ => false,
@@ -128,13 +128,17 @@ fn events_are_tried_while_a_line_still_knows_what_it_waited_for() {
     let word = "synced".to_string();
     let on = Some("n2".to_string());
     let when = When::Event { word, on, nth: 3, after: 0 };
-    assert_eq!(best.case.plan.exact[0].when, Some(when), "an event, and then a rounder delay");
+    assert_eq!(
+        best.case.plan.exact[0].when,
+        Some(when),
+        "the fault gets an event trigger, and then its delay is rounded"
+    );
 }
 
 #[test]
-fn a_plan_that_is_stuck_goes_on_under_another_interleaving() {
+fn shrinking_escapes_a_local_minimum_under_another_interleaving() {
     let needs = BTreeSet::from([1, 5, 7]);
-    // Line 9 matters too, but for one interleaving.
+    // Fault 9 is also necessary, except under interleaving 3.
     let fails = |case: &Case, _: &BTreeSet<Op>| {
         has(case, &needs) && (case.weave == 3 || lines(case).contains(&9))
     };
