@@ -1,6 +1,6 @@
-//! What seeds cost: processor time, which wobbles, beside instructions, which do not. Nothing is asserted.
-//! `USAGE` says how it is called, `rows` what is run, `instructions` how they are counted.
-//! Time is that of this process, the median of some rounds.
+//! Measures the cost of a seed in CPU time, which is noisy, and in instructions, which are not. It
+//! asserts nothing. See `USAGE` for the arguments, `rows` for what is run, and `instructions` for
+//! how they are counted. CPU time is that of this process, as the median of `ROUNDS` rounds.
 
 mod instructions;
 #[allow(dead_code)]
@@ -25,21 +25,21 @@ use rows::{ROWS, Row};
 use table::Figures;
 
 const USAGE: &str = "\
-cargo bench                  the whole table, in ten minutes; instructions need valgrind
-cargo bench -- SCENARIO...   these alone, by name or file: under the seeds of their kept row, else ten
-cargo bench -- --update      the whole table, for `sim/regenerate results/measured/bench.md`
-cargo bench -- --check       a line for each of the short rows that is 3 % off that table";
+cargo bench                  print the whole table (ten minutes); instruction counts need valgrind
+cargo bench -- SCENARIO...   only these, by name or file, with the seeds of their row, or else ten
+cargo bench -- --update      save the whole table, for `sim/regenerate results/measured/bench.md`
+cargo bench -- --check       report each short row that differs from the saved table by over 3%";
 const KEPT: &str = "results/measured/bench.md";
 const PREFACE: &str = "\
-# What seeds cost
+# The cost of a seed
 
-Generated; never edited. [The method, and the machine](speed.md).
-The last three columns are all instructions of the seed, divided by its frames, its syncs and its polls.
+Generated; do not edit. See [the method and the hardware](speed.md).
+The last three columns divide the seed's instructions by its number of messages, fsyncs and polls.
 ";
-/// A server that is not ours, and as many requests as `redis::REQUESTS`.
+/// A scenario that sends `redis::REQUESTS` requests to an unmodified redis-server.
 const REDIS: &str = "sim/benches/redis.toml";
 const ROUNDS: usize = 5;
-/// How often everything is checked where it is asked what checking costs.
+/// How many copies of each check or metric are run to measure their cost.
 const TIMES: usize = 3;
 
 fn cpu() -> Duration {
@@ -62,7 +62,7 @@ impl Bench {
         })
     }
 
-    /// Runs seeds from 1 on. Their frames, syncs and polls together.
+    /// Runs seeds 1 to `seeds`. Returns their total numbers of messages, fsyncs and polls.
     fn run(&self, scenario: &Arc<Scenario>, seeds: u64) -> Result<[u64; 3], String> {
         (1..=seeds).try_fold([0; 3], |[frames, syncs, polls], seed| {
             let outcome = run(scenario, self.registry, &Options::seed(seed))?;
@@ -71,7 +71,7 @@ impl Bench {
         })
     }
 
-    /// A seed of a row, without its instructions.
+    /// Measures the mean cost of one seed of `row`, except for its instructions.
     fn timed(&self, row: &Row<'_>) -> Result<Figures, String> {
         let scenario = self.scenario(row)?;
         let mut times = [Duration::ZERO; ROUNDS];
@@ -86,7 +86,8 @@ impl Bench {
         Ok(Figures { time: times[ROUNDS / 2], instructions: None, counts })
     }
 
-    /// Says the table of these rows. The peak of memory after the first, and why instructions are missing.
+    /// Prints the table of `rows`. Returns the peak memory in MB after the first row, and the
+    /// reason if instructions could not be counted.
     fn table(
         &self,
         (rows, named): (&[Row<'_>], &[String]),
@@ -106,11 +107,11 @@ impl Bench {
         Ok((peak.unwrap_or(0), uncounted))
     }
 
-    /// A request to a program as it is, here and there.
+    /// Compares the CPU time of a request to redis-server in simulation and natively.
     fn redis(&self, needed: bool) -> Result<String, String> {
         let Some(real) = redis::for_real() else {
-            let refusal = format!("{KEPT} stays as it is: there is no redis-server");
-            return if needed { Err(refusal) } else { Ok("it is not here".into()) };
+            let refusal = format!("{KEPT} was not updated: redis-server is not installed");
+            return if needed { Err(refusal) } else { Ok("redis-server is not installed".into()) };
         };
         let scenario = self.scenario(&Row::of(REDIS, 1))?;
         let before = redis::all_processes();
@@ -119,13 +120,14 @@ impl Bench {
         let ratio = simulated.as_secs_f64() / real.as_secs_f64();
         let simulated = simulated / redis::REQUESTS;
         let real = real / redis::REQUESTS;
-        Ok(format!("{simulated:.1?}, {ratio:.1} times the {real:.1?} on the machine itself"))
+        Ok(format!("{simulated:.1?}, {ratio:.1} times the {real:.1?} that it takes natively"))
     }
 
-    /// What all claims and all measures take of a seed, each as a share of its CPU time.
+    /// Returns the fractions of a seed's CPU time that are spent on checks and on metrics.
     ///
-    /// Without claims a run would be another one: there is no blackout and nothing to settle for. So
-    /// the same run is made with each of them `TIMES` times, and what that adds is what they cost.
+    /// Removing the checks would change the run, because it would have no final fault and no settle
+    /// phase. So the same run is repeated with `COPIES` copies of each check, or of each metric,
+    /// and the cost is derived from the extra time.
     fn shares(&self, scenario: &Arc<Scenario>, seeds: u64) -> (f64, f64) {
         let claims = Scenario {
             checks: vec![scenario.checks.clone(); TIMES].concat(),
@@ -143,8 +145,11 @@ impl Bench {
             let usual = one(scenario, self.registry);
             let claims = one(&claims, self.registry);
             let measures = one(scenario, measures);
-            assert!(usual.1 == claims.1 && usual.1 == measures.1, "seed {seed} is another run");
-            // The first run pays for pages and caches that the process then keeps.
+            assert!(
+                usual.1 == claims.1 && usual.1 == measures.1,
+                "the extra checks or metrics changed the run of seed {seed}"
+            );
+            // Skip the first run, which includes page faults and cold caches.
             if seed > 0 {
                 once += usual.0;
                 more_claims += claims.0;
@@ -157,7 +162,7 @@ impl Bench {
     }
 }
 
-/// The program's registry with each measure so many times.
+/// Returns the program's registry with `times` copies of each metric.
 fn with_measures(times: usize) -> Registry {
     let mut registry = program::registry();
     for _ in 1..times {
@@ -173,14 +178,14 @@ fn peak_mb() -> u64 {
     line.split_whitespace().nth(1).and_then(|kb| kb.parse::<u64>().ok()).unwrap_or(0) / 1000
 }
 
-/// The lines for CI.
+/// Compares the instruction counts of the rows that CI checks with the saved table.
 fn check() -> Result<(), String> {
     let kept = std::fs::read_to_string(KEPT).map_err(|e| format!("{KEPT}: {e}"))?;
     for (at, row) in ROWS.iter().enumerate().filter(|(_, row)| row.watched) {
         let each = instructions::of(at, row.seeds, &[])? / row.seeds;
         match table::change(&kept, row.what, each) {
-            Some(change) => println!("SPEED  {change}; `sim/regenerate {KEPT}` keeps that"),
-            None => println!("as kept  {}: {} thousand instructions", row.what, each / 1000),
+            Some(change) => println!("SPEED  {change}; run `sim/regenerate {KEPT}` to accept this"),
+            None => println!("unchanged  {}: {} thousand instructions", row.what, each / 1000),
         }
     }
     Ok(())
@@ -203,12 +208,12 @@ fn measure(
         let claims = 100.0 * claims;
         let measures = 100.0 * measures;
         say(&format!(
-            "- Of the time of `swarm`, checks take {claims:.1} % and measures {measures:.1} %."
+            "- Checks take {claims:.1}% of the CPU time of `swarm`, and metrics {measures:.1}%."
         ));
         say(&format!("- A request to redis-server: {}.", bench.redis(update)?));
     }
     match uncounted {
-        Some(why) if update => return Err(format!("{KEPT} stays as it is: {why}")),
+        Some(why) if update => return Err(format!("{KEPT} was not updated: {why}")),
         Some(why) => eprintln!("no instructions were counted: {why}"),
         None if update => std::fs::write(KEPT, page).map_err(|e| format!("{KEPT}: {e}"))?,
         None => {}
@@ -216,7 +221,7 @@ fn measure(
     Ok(())
 }
 
-/// Those that are named, or else all.
+/// Returns the rows for the named scenarios, or all rows if none is named.
 fn rows(named: &[String]) -> Vec<Row<'_>> {
     let kept = |name| ROWS.iter().copied().find(|row| row.what == name);
     match named {
@@ -225,7 +230,8 @@ fn rows(named: &[String]) -> Vec<Row<'_>> {
     }
 }
 
-/// Cargo starts a bench in the project's folder; a file is looked for where the command was typed.
+/// Resolves a scenario file against the directory in which the command was typed, because Cargo
+/// starts a bench in the project's directory.
 fn placed(word: String) -> String {
     match std::env::var_os("PWD").filter(|_| word.to_lowercase().ends_with(".toml")) {
         Some(typed) if std::env::current_dir().is_ok_and(|here| here != typed) => {
@@ -250,14 +256,14 @@ fn asked(words: &[String]) -> Result<(), String> {
             Ok(())
         }
         named => match named.iter().find(|word| word.starts_with('-')) {
-            Some(flag) => Err(format!("`{flag}` is not wanted here; there are\n{USAGE}")),
+            Some(flag) => Err(format!("unexpected argument `{flag}`; usage:\n{USAGE}")),
             None => measure(&bench, (&rows(named), named), false),
         },
     }
 }
 
 fn main() -> ExitCode {
-    // Cargo says `--bench` to every bench.
+    // Cargo passes `--bench` to every bench.
     let words: Vec<String> =
         std::env::args().skip(1).filter(|word| word != "--bench").map(placed).collect();
     asked(&words).map_or_else(

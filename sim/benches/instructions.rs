@@ -1,13 +1,16 @@
-//! Instructions, as valgrind counts them: the same for the same build, whatever else the machine does. The
-//! bench starts itself twice under it, to read a row's scenario and to read and run it, and takes the
-//! difference. Left out: what the operating system does, and what caches and branches cost.
+//! Counts instructions with valgrind. For a given build, the count does not depend on the host's
+//! load. The bench runs itself twice under valgrind, once only to load a row's scenario and once to
+//! load and run it, and takes the difference.
+//!
+//! Not counted: work in the operating system, cache misses and branch mispredictions.
 
 use std::process::Command;
 
-/// Before the number of a row and of its seeds: run them and end.
+/// The flag for the process under valgrind. It is followed by a row's index and a number of seeds
+/// to run.
 pub const ONLY_RUN: &str = "--only-run";
 
-/// What so many seeds of that row take together, or why that is not known.
+/// Returns the total instructions of `seeds` seeds of the row at index `row`.
 pub fn of(row: usize, seeds: u64, words: &[String]) -> Result<u64, String> {
     Ok(count(row, seeds, words)?.saturating_sub(count(row, 0, words)?))
 }
@@ -19,7 +22,7 @@ fn count(row: usize, seeds: u64, words: &[String]) -> Result<u64, String> {
         .args([ONLY_RUN, &row.to_string(), &seeds.to_string()])
         .args(words)
         .output()
-        .map_err(|e| format!("valgrind, which counts instructions, cannot be started: {e}"))?;
+        .map_err(|e| format!("cannot start valgrind, which counts instructions: {e}"))?;
     let said = String::from_utf8_lossy(&output.stderr);
     let refs = said.lines().find_map(|line| line.split_once(" refs:"));
     let refs = refs.and_then(|(_, number)| number.trim().replace(',', "").parse().ok());

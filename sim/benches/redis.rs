@@ -1,17 +1,19 @@
-//! What it costs to run a program as it is: redis-server on a simulated host, and the same program with the
-//! same requests on this machine. Processor time is that of all processes: client, simulator and server.
-//! Left out: servers that wait for their disk, whose time is the device's.
+//! Measures the overhead of simulating an unmodified program, by sending the same requests to
+//! redis-server on a simulated host and natively. CPU time is summed over the client, the simulator
+//! and the server.
+//!
+//! Not measured: servers that wait for their disk, since the device determines their speed.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Requests of each run, as in `redis.toml`.
+/// The number of requests per run. It must match `redis.toml`.
 pub const REQUESTS: u32 = 20_000;
 
-/// The processor time of this process and of the programs that it has waited for, in steps of 10 ms. Source:
-/// proc(5), `/proc/PID/stat`.
+/// Returns the CPU time of this process and of the children that it has waited for, with a
+/// resolution of 10 ms. See `/proc/PID/stat` in proc(5).
 pub fn all_processes() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields).split_whitespace();
@@ -19,14 +21,14 @@ pub fn all_processes() -> Duration {
     Duration::from_millis(10 * ticks)
 }
 
-/// The server on this machine, at a port that is free. `None`: there is no such program.
+/// Starts redis-server natively on `port`. Returns `None` if it is not installed.
 fn serve(port: u16) -> Option<Child> {
     let port = port.to_string();
     let options = ["--bind", "127.0.0.1", "--port", &port, "--save", ""];
     Command::new("redis-server").args(options).stdout(Stdio::null()).spawn().ok()
 }
 
-/// Processor time of all requests on this machine.
+/// Sends the requests to a native redis-server, and returns the total CPU time.
 pub fn for_real() -> Option<Duration> {
     let port = TcpListener::bind("127.0.0.1:0").ok()?.local_addr().ok()?.port();
     let before = all_processes();

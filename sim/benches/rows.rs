@@ -1,10 +1,11 @@
-//! What is measured: scenarios, what is changed in them, and under how many seeds. A figure is the mean of
-//! seeds 1 to that number, so a row means the same runs every time.
-//! Rows that say "ten times" stand below the one that they multiply: per poll they should cost the same.
+//! The benchmarks: each is a scenario, its overrides and a number of seeds. A result is the mean
+//! over seeds 1 to that number, so a row always measures the same runs.
+//!
+//! A row named "ten times ..." scales up a row above it, and should have the same cost per poll.
 
-/// A small cluster whose load is set from outside.
+/// A small cluster without faults. Each row sets its workload.
 const QUIET: &str = "sim/benches/quiet.toml";
-/// The same under faults that change little, and checks.
+/// The same cluster with mild faults, and with checks.
 const TROUBLED: &str = "sim/benches/troubled.toml";
 
 /// A row of the table.
@@ -14,14 +15,14 @@ pub struct Row<'a> {
     pub scenario: &'a str,
     pub sets: &'a [(&'a str, &'a str)],
     pub seeds: u64,
-    /// The processor time that is aimed at.
+    /// The target CPU time per seed.
     pub budget: &'a str,
-    /// Its instructions are counted in CI too: that takes seconds.
+    /// Whether CI also counts this row's instructions, which takes a few seconds.
     pub watched: bool,
 }
 
 impl<'a> Row<'a> {
-    /// A scenario as it is.
+    /// Creates a row for a scenario without overrides.
     pub const fn of(scenario: &'a str, seeds: u64) -> Row<'a> {
         Row { what: scenario, scenario, sets: &[], seeds, budget: "", watched: false }
     }
@@ -42,7 +43,7 @@ impl<'a> Row<'a> {
 const AT_ONCE: &[(&str, &str)] = &[("boot", "1ms"), ("duration", "1ms"), ("settle", "1ms")];
 const IDLE: &[(&str, &str)] = &[("count", "1"), ("clients", "1"), ("think", "10s")];
 
-/// The largest storm stands first: the peak of memory is read after it.
+/// The largest scenario comes first, because peak memory is read after the first row.
 pub const ROWS: &[Row<'static>] = &[
     Row::of("snapshot_starves_heartbeat", 1),
     Row::of("fsync_stall_loses_lease", 1),

@@ -1,8 +1,9 @@
-//! A user's own program with a node of its own that is not deterministic, on demand.
+//! A custom simulator binary with a node that can be made nondeterministic.
 //!
-//! Each plant leaks one thing that a seed does not decide: the order of a HashMap, a heap address, a
-//! static that outlives a seed. `verify` must find all three. It also shows how
-//! little a foreign program needs: a registry with its node, and the command line of the tool.
+//! Each injected bug makes the node depend on something that the seed does not determine: the order
+//! of a `HashMap`, a heap address, or a static that outlives the run. `verify` must detect all
+//! three. The example also shows the minimum that a custom binary needs: a registry with its node,
+//! passed to `cli::main`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
 
@@ -16,12 +17,12 @@ use kernel::registry::{NoParams, Registry, node, workload};
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 
 const PLANTS: &[(&str, &str)] = &[
-    ("leak_hashmap", "the first key of a HashMap decides"),
-    ("leak_address", "a heap address decides"),
-    ("leak_static", "a counter that outlives the seed decides"),
+    ("leak_hashmap", "the node uses the first key of a HashMap"),
+    ("leak_address", "the node uses a heap address"),
+    ("leak_static", "the node uses a static counter that outlives the run"),
 ];
 
-/// What the node decided.
+/// The event that reports the value that the node chose.
 #[derive(Debug)]
 struct Decided(u64);
 
@@ -66,7 +67,7 @@ async fn run(host: Host, _: NoParams, _: Members) -> std::io::Result<()> {
     Ok(())
 }
 
-/// A client that only waits a second.
+/// A workload whose only client sleeps for a second.
 struct Patience;
 
 impl Workload for Patience {
@@ -95,13 +96,13 @@ fn main() {
     let registry = Registry {
         nodes: vec![node(
             "leaky",
-            "Decides now and then.",
+            "Emits a value every 5 ms.",
             PLANTS,
             &[&["decided"]],
             |_| Ok(()),
             run,
         )],
-        workloads: vec![workload("patience", "Waits a second.", |_: NoParams| Ok(Patience))],
+        workloads: vec![workload("patience", "Sleeps for a second.", |_: NoParams| Ok(Patience))],
         ..Registry::default()
     };
     std::process::exit(cli::main(registry));

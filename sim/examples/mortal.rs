@@ -1,9 +1,11 @@
-//! A user's own program with a node that takes its process along, on demand: what a sweep must outlive.
+//! A custom simulator binary with a node that can kill its own process, to test that a sweep
+//! survives this.
 //!
-//! About a quarter of the seeds are fatal to it, by draw. Each plant is a way to go: an abort, a stack
-//! overflow, more memory than there is, a loop that never awaits, an exit. Two are milder: a node that
-//! prints half a line where results are read, and one that counts in a static across seeds, so that no two
-//! runs of a fatal seed are the same. One dies only once, like a worker that was ended from outside.
+//! An injected bug takes effect in about a quarter of the seeds, chosen at random. Most of the bugs
+//! are fatal: an abort, a stack overflow, unbounded allocation, a loop that never awaits, or an
+//! exit. One aborts only once, like a worker that is killed from outside. Two are milder: one
+//! prints half a line to stdout, where the sweep reads results, and one keeps a counter in a
+//! static, so that no two runs of an affected seed are the same.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]
 
@@ -17,16 +19,16 @@ use kernel::workload::{Client, ClientFuture, Load, Workload};
 
 const PLANTS: &[(&str, &str)] = &[
     ("aborts", "aborts the process"),
-    ("aborts_once", "aborts the process unless the file $MORTAL_MARK is there, and makes it"),
-    ("overflows_stack", "calls itself for ever"),
-    ("takes_memory", "allocates and keeps without end"),
+    ("aborts_once", "creates the file $MORTAL_MARK and aborts the process, unless the file exists"),
+    ("overflows_stack", "recurses until the stack overflows"),
+    ("takes_memory", "allocates memory without limit"),
     ("hangs", "loops without awaiting"),
-    ("exits", "ends the process with code 0"),
+    ("exits", "exits the process with code 0"),
     ("prints", "prints half a line to stdout"),
-    ("counts", "counts in a static that outlives the seed"),
+    ("counts", "increments a static counter that outlives the run"),
 ];
 
-/// What the node saw.
+/// The event that carries the result of `trigger_bug`, or 0.
 #[derive(Debug)]
 struct Seen(u64);
 
@@ -45,13 +47,14 @@ impl Event for Seen {
     }
 }
 
-/// As deep as the stack goes, and deeper.
+/// Recurses until the stack overflows.
 fn deep(n: u64) -> u64 {
     let frame = std::hint::black_box([n; 512]);
     if std::hint::black_box(n) == u64::MAX { 0 } else { deep(n + 1) + frame[7] }
 }
 
-/// Acts on the plant that is on; what it came to if it came back.
+/// Triggers the injected bug that is enabled. If the process survives, returns the value for the
+/// node to emit.
 fn fate(host: &Host) -> u64 {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let planted = |word| host.planted(Plant(word));
@@ -59,7 +62,7 @@ fn fate(host: &Host) -> u64 {
         std::process::abort();
     }
     if planted("aborts_once") {
-        let mark = std::env::var("MORTAL_MARK").expect("a file to make");
+        let mark = std::env::var("MORTAL_MARK").expect("MORTAL_MARK names the file to create");
         if std::fs::OpenOptions::new().write(true).create_new(true).open(mark).is_ok() {
             std::process::abort();
         }
@@ -84,7 +87,7 @@ fn fate(host: &Host) -> u64 {
     if planted("prints") {
         print!("half a line");
     }
-    // Two processes may have counted equally far.
+    // Include the pid, because two processes may reach the same count.
     let process = u64::from(std::process::id()) << 32;
     if planted("counts") { process | (COUNT.fetch_add(1, Ordering::Relaxed) + 1) } else { 0 }
 }
@@ -98,7 +101,7 @@ async fn run(host: Host, _: NoParams, _: Members) -> std::io::Result<()> {
     Ok(())
 }
 
-/// A client that only waits a second.
+/// A workload whose only client sleeps for a second.
 struct Patience;
 
 impl Workload for Patience {
@@ -125,8 +128,8 @@ impl Load for Patience {
 
 fn main() {
     let registry = Registry {
-        nodes: vec![node("mortal", "Sees something once.", PLANTS, &[&["seen"]], |_| Ok(()), run)],
-        workloads: vec![workload("patience", "Waits a second.", |_: NoParams| Ok(Patience))],
+        nodes: vec![node("mortal", "Emits one event.", PLANTS, &[&["seen"]], |_| Ok(()), run)],
+        workloads: vec![workload("patience", "Sleeps for a second.", |_: NoParams| Ok(Patience))],
         ..Registry::default()
     };
     std::process::exit(cli::main(registry));

@@ -1,6 +1,7 @@
-//! Asks the operating system for everyday things and prints what it gets, without times, numbers of
-//! processes or other things that differ from run to run. A test runs it on this machine and on a simulated
-//! host: both must print the same. Whoever adds an answer to the simulated host adds its question here.
+//! A conformance test for simulated hosts. It makes common syscalls and prints their results,
+//! omitting times, pids and anything else that differs between runs. A test runs it natively and on
+//! a simulated host, and the outputs must be identical. When you add support for a syscall to the
+//! simulated host, add a case here.
 
 mod files;
 mod network;
@@ -9,7 +10,8 @@ mod threads;
 
 use std::fmt::Debug;
 
-/// Prints what something came to; of an error only its kind, for texts are the library's.
+/// Prints a labelled result. An error is printed as its kind and errno only, because its text comes
+/// from the library.
 fn say<T: Debug>(what: &str, outcome: std::io::Result<T>) {
     match outcome {
         Ok(value) => println!("{what}: {value:?}"),
@@ -20,7 +22,7 @@ fn say<T: Debug>(what: &str, outcome: std::io::Result<T>) {
 fn main() {
     match std::env::args().nth(1).as_deref() {
         Some("spins") => return threads::spin(),
-        // The program starts itself again, as others start helpers.
+        // The program was started by itself, as a child process.
         Some(role) => return processes::child(role),
         None => {}
     }

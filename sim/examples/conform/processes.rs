@@ -1,6 +1,7 @@
-//! Helpers that are started, fed, read, waited for and killed, and pipes between them. The helpers are this
-//! program itself and a shell.
-//! Left out: what only an administrator may do.
+//! Tests spawning, waiting for and killing child processes, and pipes between processes. The
+//! children are this program itself and a shell.
+//!
+//! Not tested: operations that need root.
 
 use std::io::{Read, Write};
 use std::os::unix::process::ExitStatusExt;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use crate::say;
 
-/// What a helper does.
+/// The main function of a child process.
 pub fn child(role: &str) {
     match role {
         "upper" => {
@@ -33,19 +34,22 @@ pub fn ask() {
     let mut upper = helper("upper").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     upper.stdin.take().unwrap().write_all(b"loud").unwrap();
     say(
-        "through a helper",
+        "pipe through a child",
         upper.wait_with_output().map(|out| String::from_utf8(out.stdout).unwrap()),
     );
-    say("its code", helper("three").status().map(|status| status.code()));
-    say("its signal", helper("abort").stderr(Stdio::null()).status().map(|status| status.signal()));
+    say("exit code", helper("three").status().map(|status| status.code()));
+    say(
+        "termination signal",
+        helper("abort").stderr(Stdio::null()).status().map(|status| status.signal()),
+    );
     let mut long = helper("long").spawn().unwrap();
-    say("it runs", long.try_wait());
-    say("kill it", long.kill());
-    say("killed", long.wait().map(|status| status.signal()));
+    say("try_wait on a running child", long.try_wait());
+    say("kill the child", long.kill());
+    say("wait for the killed child", long.wait().map(|status| status.signal()));
     say("no such program", Command::new("./none").status());
     let shell = Command::new("sh").args(["-c", "echo $((6 * 7)); exit 1"]).output();
     say("a shell", shell.map(|out| (String::from_utf8(out.stdout).unwrap(), out.status.code())));
     let pipe = Command::new("sh").args(["-c", "mkfifo p; echo in > p & cat p; rm p"]).output();
-    say("a pipe with a name", pipe.map(|out| String::from_utf8(out.stdout).unwrap()));
-    println!("processors: {}", std::thread::available_parallelism().is_ok());
+    say("a FIFO", pipe.map(|out| String::from_utf8(out.stdout).unwrap()));
+    println!("the CPU count is available: {}", std::thread::available_parallelism().is_ok());
 }

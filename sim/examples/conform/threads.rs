@@ -1,6 +1,7 @@
-//! Threads, locks, conditions, and time between them. Which thread is first is nobody's promise, so only sums
-//! and counts are printed, and of times only whether they are long enough.
-//! Left out: what only an administrator may do.
+//! Tests threads, locks, condition variables and clocks. The order in which threads run is
+//! unspecified, so only sums and counts are printed. Durations are only compared with bounds.
+//!
+//! Not tested: operations that need root.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Barrier, Condvar, Mutex, RwLock, mpsc};
@@ -36,7 +37,7 @@ pub fn ask() {
     println!("woken: {:?}", waited.unwrap());
     waker.join().unwrap();
     let patient = pair.1.wait_timeout(pair.0.lock().unwrap(), Duration::from_millis(10)).unwrap();
-    println!("patience ends: {}", patient.1.timed_out());
+    println!("the wait timed out: {}", patient.1.timed_out());
 
     let shared = Arc::new(RwLock::new(vec![1]));
     let one = shared.read().unwrap();
@@ -55,16 +56,16 @@ pub fn ask() {
     thread::sleep(Duration::from_millis(30));
     let slept = began.elapsed();
     println!(
-        "slept long enough: {}, and not for ever: {}",
+        "slept long enough: {}, and not too long: {}",
         slept >= Duration::from_millis(30),
         slept.as_secs() < 5
     );
-    println!("the day goes on: {}", SystemTime::now() > day);
+    println!("the wall clock advances: {}", SystemTime::now() > day);
     thread::park_timeout(Duration::from_millis(5));
     println!("parked");
 }
 
-/// One thread waits for another by reading memory, the other one for time.
+/// Makes one thread spin on a flag, which the main thread sets after a sleep.
 pub fn spin() {
     let done = Arc::new(AtomicBool::new(false));
     let seen = done.clone();

@@ -1,11 +1,14 @@
-//! Checks whether the models predict this machine. One scenario is run by real processes (`real`) and in
-//! simulation, with the same node and client code: steady writes, then `kill -9` of one leader after another.
-//! The simulation knows nothing of the real runs, only what [`probe`](crate::probe) measures between them.
-//! Then fsyncs are slowed down, and then links; each effect is simulated before it is run.
+//! Checks whether the simulator's models predict this host's behaviour. One scenario is run by real
+//! processes (`real`) and in simulation, with the same node and client code: steady writes, then
+//! `kill -9` of one leader after another. The simulation uses no data from the real runs, only what
+//! [`probe`](crate::probe) measures between them. The comparison is then repeated with slower
+//! fsyncs, and with slower links. Each of these changes is simulated before it is run on the real
+//! cluster.
 //!
-//! Members share this machine's disk, so fsyncs are measured from all of them concurrently.
+//! All members share this host's disk, so fsync latency is measured with one concurrent writer per
+//! member.
 //!
-//! Not supported: members on several machines, and power losses.
+//! Not supported: members on several hosts, and power losses.
 
 mod config;
 mod cores;

@@ -1,11 +1,12 @@
-//! Measures machines, chooses timeouts for them, and compares predictions with real runs.
+//! Measures hosts, chooses timeouts for them, and compares predictions with real runs.
 //!
-//! [`probe`] writes a profile of the user's machines, [`timeouts`] finds the heartbeat and election timeout
-//! that hold on them, and [`compare`] runs the same load for real and in simulation. Each takes a config,
-//! reports diagnostics through [`Session::note`](kernel::session::Session::note), and returns a result that
-//! can be rendered as a [`Layout`](report::layout::Layout) or as JSON.
+//! [`probe`] writes a profile of the user's hosts, [`timeouts`] finds a heartbeat interval and an
+//! election timeout that are stable on them, and [`compare`] runs the same workload on a real
+//! cluster and in simulation. Each takes a config, reports diagnostics through
+//! [`Session::note`](kernel::session::Session::note), and returns a result that can be rendered as
+//! a [`Layout`](report::layout::Layout) or as JSON.
 //!
-//! This crate serves the command line; its interface may change with any version.
+//! This crate is internal to the command line. Its interface may change in any version.
 
 pub mod compare;
 pub mod machine;

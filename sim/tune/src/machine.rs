@@ -1,6 +1,6 @@
-//! The machines and the load that a command is about. A machine is a profile, by name or file, in which what
-//! the user knows replaces some constants; `shape` completes a round trip or fsync latency that is only partly
-//! known.
+//! The hardware and the write load that `probe`, `tune` and `compare` work with. The hardware is a
+//! profile, given by name or path, in which the user may override some constants. `shape` completes
+//! a distribution of round-trip times or fsync latencies from a few percentiles.
 
 pub(crate) mod constants;
 mod latency;

@@ -1,9 +1,10 @@
-//! Makes a profile of the user's machines. It starts as a copy of another profile; what is measured (`disk`,
-//! `link`, timers), read from the output of `fio` and `ping` (`foreign`) or given replaces that profile's
-//! constants, each with its origin. Measurements go through the host interface, so an fsync, a message and a
-//! timer cost what they cost a node, including the hand-over between its threads.
+//! Builds a profile of the user's hosts. It starts as a copy of a base profile. Constants are then
+//! replaced by values that are measured (`disk`, `link`, timers), imported from the output of `fio`
+//! and `ping` (`import`), or given as flags, and each records its origin. Measurements go through
+//! the host interface, so an fsync, a message and a timer cost the same as they do for a node,
+//! including the hand-off between threads.
 //!
-//! Not measured: memory, clock drift, and the cost of node code, which `calibrate` measures.
+//! Not measured: memory, clock drift, and the CPU cost of node code, which `calibrate` measures.
 
 pub(crate) mod disk;
 mod fio;

@@ -1,8 +1,9 @@
-//! Systems in whose settings `tune` can speak. It is always our store that runs; a system says how that is
-//! set up to behave like it, which settings it allows, how they are written, what its makers advise, and what
-//! its code does otherwise. Each names the source that this was read from.
+//! The systems whose settings `tune` can recommend. Wavetank's store is always what is simulated.
+//! Each [`System`] describes how to configure the store to resemble it, which settings it allows,
+//! how they are written, what its developers advise, and how its code differs from the store. Each
+//! module names the source that it is based on.
 //!
-//! Left out: running those systems themselves.
+//! Not supported: running those systems themselves.
 
 mod etcd;
 mod hashicorp;
@@ -18,10 +19,12 @@ pub(crate) use system::{Advice, Timing};
 const ALL: [&System; 6] =
     [&STORE, &etcd::ETCD, &hashicorp::CONSUL, &hashicorp::NOMAD, &kraft::KRAFT, &tikv::TIKV];
 
-/// The system of that word.
+/// Looks up a system by its `--for` name, ignoring case.
 pub fn named(word: &str) -> Result<&'static System, String> {
     let found = ALL.into_iter().find(|system| system.word.eq_ignore_ascii_case(word));
-    found.ok_or_else(|| format!("there are: {}", ALL.map(|system| system.word).join(", ")))
+    found.ok_or_else(|| {
+        format!("unknown system; expected one of: {}", ALL.map(|system| system.word).join(", "))
+    })
 }
 
 #[cfg(test)]
@@ -37,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn every_candidate_is_allowed_and_reads_as_it_is_shown() {
+    fn every_candidate_is_valid_and_parses_from_its_displayed_form() {
         for system in ALL {
             assert_eq!(today(system.word, ""), Ok(system.usual));
             for timing in (system.candidates)() {
@@ -54,12 +57,12 @@ mod tests {
     }
 
     #[test]
-    fn what_a_system_refuses_is_refused() {
+    fn settings_that_a_system_forbids_are_rejected() {
         for (system, now, why) in [
             ("etcd", "heartbeat=100ms,election=499ms", "5 times"),
             ("etcd", "election-timeout=50001", "50000"),
             ("consul", "raft_multiplier=11", "1 to 10"),
-            ("nomad", "heartbeat=1s", "it has raft_multiplier"),
+            ("nomad", "heartbeat=1s", "its settings are raft_multiplier"),
             ("kraft", "fetch.timeout.ms=500", "500 ms"),
             ("tikv", "raft-heartbeat-ticks=10", "fewer"),
             ("store", "heartbeat=1s,election=1s", "shorter"),
@@ -70,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_written_as_their_system_reads_them() {
+    fn settings_are_formatted_in_each_systems_syntax() {
         let written = |system, now| (named(system).unwrap().settings)(today(system, now).unwrap());
         assert_eq!(written("etcd", ""), "--heartbeat-interval=100 --election-timeout=1000");
         assert_eq!(written("consul", ""), "performance { raft_multiplier = 5 }");

@@ -1,13 +1,14 @@
-//! Finds the heartbeat and election timeout that hold on the user's machines. Settings *hold* if neither the
-//! machine's own tail latencies nor any [`Trouble`] costs the leader in any seed. Of those that hold, the ones
-//! with the shortest time without a leader after a crash are recommended, in the terms of one of the
-//! [`systems`](crate::systems).
+//! Finds a heartbeat interval and an election timeout for the user's hosts. Settings are *stable*
+//! if no seed has an election, either from the hosts' own tail latencies or from any [`Trouble`].
+//! Among the stable settings, those with the shortest time without a leader after a crash are
+//! recommended, in the syntax of one of the [`systems`](crate::systems).
 //!
-//! The question becomes ordinary scenarios and studies in a directory (`case`, `trial`), and `search` chooses
-//! their cells. It is answered in rounds of more and more seeds until the time is up; the last complete round
-//! is the result, which depends on its seeds alone. Runs are stored, so a second search gets further.
+//! The inputs are turned into ordinary scenarios and studies in a directory (`case`, `trial`), and
+//! `search` chooses their cells. The search runs in rounds with increasing numbers of seeds until
+//! its time is up. The result is that of the last complete round, and depends only on that round's
+//! seeds. Runs are cached, so a repeated search gets further.
 //!
-//! Not modelled: snapshots, and anything else that a node does besides writing; see `study --vary`.
+//! Not modelled: snapshots, and any other work of a node besides writes; see `study --vary`.
 
 mod case;
 mod json;

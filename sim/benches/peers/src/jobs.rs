@@ -1,6 +1,6 @@
-//! What every simulator is asked to do, and the little that it needs of a machine for that. A world has
-//! some nodes and one client; messages are numbers of eight bytes. Nothing is written to a disk, for not
-//! every simulator has one that takes time.
+//! The benchmark jobs, and the minimal interface that they need from a simulator. A simulation has
+//! some nodes and one client, and each message is an 8-byte integer. No job uses a disk, because
+//! not every simulator models disk latency.
 
 use std::future::Future;
 use std::pin::pin;
@@ -10,13 +10,17 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 
-/// When the primary of the pair crashes, counted from the client's start, and for how long.
+/// When the primary crashes, relative to the client's start, and how long it stays down.
 pub const CRASH: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(100));
 const THINK: Duration = Duration::from_millis(1);
+/// The timeout for connecting, and for a request.
 const PATIENCE: Duration = Duration::from_millis(100);
 
+/// A simulated host.
 pub trait Machine: Clone + Send + Sync + 'static {
+    /// A connection.
     type Line: Line;
+    /// A listening socket.
     type Door: Send + Sync;
 
     fn sleep(&self, span: Duration) -> impl Future<Output = ()> + Send;
@@ -24,11 +28,11 @@ pub trait Machine: Clone + Send + Sync + 'static {
     fn listen(&self) -> impl Future<Output = Self::Door> + Send;
     fn accept(door: &Self::Door) -> impl Future<Output = Option<Self::Line>> + Send;
     fn dial(&self, node: usize) -> impl Future<Output = Option<Self::Line>> + Send;
-    /// Tells whoever checks that a put was acknowledged.
+    /// Reports an acknowledged put to the simulator's checks, if it has any.
     fn acked(&self, _put: u64) {}
 }
 
-/// A connection; `None` once it is broken.
+/// A connection. Its methods return `None` once it is broken.
 pub trait Line: Send + 'static {
     fn send(&mut self, number: u64) -> impl Future<Output = Option<()>> + Send;
     fn receive(&mut self) -> impl Future<Output = Option<u64>> + Send;
@@ -40,7 +44,7 @@ pub enum Job {
     RoundTrips,
     IdleTasks,
     Nothing,
-    /// Node 0 answers a put once node 1 has it.
+    /// A primary and a backup: node 0 acknowledges a put once node 1 has received it.
     Pair,
 }
 
@@ -53,7 +57,7 @@ impl Job {
         }
     }
 
-    /// How much the client has to do.
+    /// The number of operations that the client must complete.
     pub fn count(self) -> u64 {
         match self {
             Job::Timers | Job::RoundTrips => 10_000,
@@ -62,7 +66,7 @@ impl Job {
         }
     }
 
-    /// A node: it answers each number with the same.
+    /// Runs a node, which echoes each number that it receives.
     pub async fn node<M: Machine>(self, machine: M, number: usize) {
         let door = machine.listen().await;
         while let Some(mut line) = M::accept(&door).await {
@@ -84,7 +88,7 @@ impl Job {
         }
     }
 
-    /// The client; it counts what it has done.
+    /// Runs the client, which counts its completed operations in `done`.
     pub async fn client<M: Machine>(self, machine: M, done: Arc<AtomicU64>) {
         match self {
             Job::Nothing => done.store(1, Relaxed),
@@ -97,7 +101,10 @@ impl Job {
             Job::RoundTrips => {
                 let mut line = reach(&machine, 0).await;
                 for count in 1..=self.count() {
-                    done.store(exchange(&mut line, count).await.expect("answered"), Relaxed);
+                    done.store(
+                        exchange(&mut line, count).await.expect("the node responds"),
+                        Relaxed,
+                    );
                 }
             }
             Job::IdleTasks => {
@@ -116,7 +123,8 @@ impl Job {
     }
 }
 
-/// Puts until all are acknowledged; none counts unless a crash was lived through.
+/// Sends puts until `count` are acknowledged, and returns that number. Returns 0 if no put failed,
+/// since the client then did not experience the crash.
 async fn puts(machine: &impl Machine, count: u64) -> u64 {
     let mut line = reach(machine, 0).await;
     let mut broken = false;
@@ -154,7 +162,7 @@ async fn within<T>(machine: &impl Machine, work: impl Future<Output = Option<T>>
     }
 }
 
-/// A stream in tokio's manner.
+/// Adapts a stream with tokio's I/O traits to [`Line`].
 pub struct Stream<S>(pub S);
 
 impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static> Line for Stream<S> {

@@ -1,9 +1,10 @@
-//! The same small jobs on Wavetank and on other simulators in Rust, in one run:
-//! `cargo run --release --manifest-path sim/benches/peers/Cargo.toml --target-dir target/peers`.
+//! Runs the same small jobs on Wavetank and on other Rust simulators: `cargo run --release
+//! --manifest-path sim/benches/peers/Cargo.toml --target-dir target/peers`.
 //!
-//! Jobs are written once (`jobs`); each simulator gives them a machine. They take turns, and a figure is the
-//! median of the processor time of whole worlds, start and end included. A world whose client has not done
-//! all of its job ends the run. All have the same allocator and the same settings of the compiler.
+//! The jobs are written once, in `jobs`, and each simulator implements `Machine` for them. The
+//! simulators run alternately. Each result is the median CPU time of a whole simulation, including
+//! setup and teardown. The benchmark panics if a client does not finish its job. All simulators use
+//! the same allocator and compiler settings.
 
 mod jobs;
 mod on_madsim;
@@ -20,9 +21,9 @@ use jobs::Job;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Runs a job under a seed, and says how much of it the client has done.
+/// Runs a job with a seed, and returns the number of operations that the client completed.
 type Run = Box<dyn Fn(u64) -> u64>;
-/// Prepares what a simulator needs once for all seeds.
+/// Does a simulator's setup that is shared by all seeds.
 type Prepare = fn(Job) -> Run;
 
 const SIMULATORS: [(&str, Prepare); 4] = [
@@ -65,7 +66,7 @@ fn main() {
         (Job::Pair, "1,000 puts to a primary and its backup, one crash", 1),
     ] {
         let times = medians(job);
-        let other = times[1..].iter().min().expect("three");
+        let other = times[1..].iter().min().expect("there are three other simulators");
         let cells = times.map(|time| format!("{:.2?}", time / parts as u32)).join(" | ");
         println!("| {what} | {cells} | {:.2} |", other.as_secs_f64() / times[0].as_secs_f64());
     }

@@ -1,6 +1,6 @@
-//! The jobs on plain madsim: its own executor, timer and TCP, as they are set by default. A world gets a
-//! thread, as under `#[madsim::test]`, for hash keys are seeded once in each.
-//! A crash is `kill`, and `restart` ends it.
+//! Runs the jobs on plain madsim, with its default executor, timers and TCP. Each simulation gets a
+//! new thread, as with `#[madsim::test]`, because hash keys are seeded once per thread. The crash
+//! uses `kill` and `restart`.
 
 use std::future::Future;
 use std::net::Ipv4Addr;
@@ -33,7 +33,7 @@ impl Machine for Madsim {
     }
 
     async fn listen(&self) -> TcpListener {
-        TcpListener::bind((Ipv4Addr::UNSPECIFIED, 1)).await.expect("free")
+        TcpListener::bind((Ipv4Addr::UNSPECIFIED, 1)).await.expect("the port is free")
     }
 
     async fn accept(door: &TcpListener) -> Option<Self::Line> {
@@ -60,7 +60,7 @@ pub fn run(job: Job, seed: u64) -> u64 {
                 madsim::time::sleep(CRASH.1).await;
                 Handle::current().restart(nodes[0]);
             }
-            client.await.expect("ends");
+            client.await.expect("the client finishes");
         });
         done.load(Relaxed)
     };

@@ -1,6 +1,6 @@
-//! The jobs on moonpool, the simulator in FoundationDB's manner: its own executor, timer and TCP. What it
-//! injects unasked (`buggify`) is turned off, so that the work is the same.
-//! A crash is a reboot of the kind `Crash`.
+//! Runs the jobs on moonpool, a FoundationDB-style simulator, with its executor, timers and TCP.
+//! Its default fault injection (`buggify`) is disabled, so that all simulators do the same work.
+//! The crash is a reboot of kind `Crash`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ struct Place {
 impl Moonpool {
     fn of(context: &SimContext, is_node: bool) -> Moonpool {
         moonpool_sim::buggify_reset();
-        // A node is told of the others only.
+        // A node's topology lists only the other nodes.
         let me = context.my_ip().to_string();
         let mut nodes = context.topology().all_process_ips().to_vec();
         nodes.extend(is_node.then(|| me.clone()));
@@ -54,7 +54,7 @@ impl Machine for Moonpool {
     }
 
     async fn listen(&self) -> Self::Door {
-        self.0.providers.network().bind(&self.0.me).await.expect("free")
+        self.0.providers.network().bind(&self.0.me).await.expect("the port is free")
     }
 
     async fn accept(door: &Self::Door) -> Option<TcpStream> {
@@ -86,7 +86,8 @@ impl Process for Job {
 
     async fn run(&mut self, context: &SimContext) -> SimulationResult<()> {
         let machine = Moonpool::of(context, true);
-        let number = machine.0.nodes.iter().position(|ip| *ip == machine.0.me).expect("a node");
+        let number =
+            machine.0.nodes.iter().position(|ip| *ip == machine.0.me).expect("this host is a node");
         self.node(machine, number).await;
         Ok(())
     }

@@ -1,6 +1,6 @@
-//! The jobs on turmoil: a tokio runtime for each host, and all of them stepped by its tick of a millisecond.
-//! Messages take no time here. By default they take up to 100 ms, and every tick of that would be paid for.
-//! A crash is `crash`, and `bounce` ends it.
+//! Runs the jobs on turmoil, which has a tokio runtime per host and steps them all in 1 ms ticks.
+//! Message latency is set to zero: the default is up to 100 ms, and each of those ticks would cost
+//! CPU time. The crash uses `crash` and `bounce`.
 
 use std::future::Future;
 use std::net::Ipv4Addr;
@@ -59,7 +59,7 @@ pub fn run(job: Job, seed: u64) -> u64 {
     if job == Job::Pair {
         let until = |sim: &mut turmoil::Sim<'_>, at| {
             while sim.elapsed() < at {
-                sim.step().expect("goes on");
+                sim.step().expect("the step succeeds");
             }
         };
         until(&mut sim, CRASH.0);
@@ -67,6 +67,6 @@ pub fn run(job: Job, seed: u64) -> u64 {
         until(&mut sim, CRASH.0 + CRASH.1);
         sim.bounce("n0");
     }
-    sim.run().expect("ends");
+    sim.run().expect("the simulation finishes");
     done.load(Relaxed)
 }

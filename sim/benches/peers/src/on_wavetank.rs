@@ -1,6 +1,6 @@
-//! The jobs on Wavetank, as any scenario is run: hosts of the profile `ssd_lan` with their threads, clocks,
-//! disks and links, a thread for the seed, its phases, the digest, and a check that hears of every put.
-//! A crash is a line of the scenario.
+//! Runs the jobs on Wavetank as ordinary scenarios. The cost includes hosts with the `ssd_lan`
+//! profile (threads, clocks, disks and links), a thread per seed, the run's phases, the digest, and
+//! a check that observes every put. The crash is a planned fault in the scenario.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use kernel::workload::{Client, ClientFuture, Load, Workload};
 use crate::Run;
 use crate::jobs::{CRASH, Job, Line, Machine};
 
-/// What the client of the world that runs has done: what makes a load is a plain function.
+/// The number of operations that the current run's client has completed. It is a static because a
+/// workload's constructor is a plain function, which cannot capture state.
 static DONE: std::sync::LazyLock<Arc<AtomicU64>> = std::sync::LazyLock::new(Arc::default);
 const JOBS: [Job; 5] = [Job::Timers, Job::RoundTrips, Job::IdleTasks, Job::Nothing, Job::Pair];
 
@@ -46,7 +47,7 @@ impl Machine for Wavetank {
 
     async fn listen(&self) -> Listener {
         let host = &self.0.0;
-        host.net().listen(&Addr(format!("{}:1", host.name()))).await.expect("free")
+        host.net().listen(&Addr(format!("{}:1", host.name()))).await.expect("the port is free")
     }
 
     async fn accept(door: &Listener) -> Option<Self::Line> {
@@ -77,9 +78,9 @@ impl Line for (Sender, Receiver) {
 }
 
 host::settings! {
-    /// What the client does.
+    /// Selects the client's job.
     pub struct Which {
-        /// Its place among the jobs.
+        /// The job's index in `JOBS`.
         job: u64 = "0", "0..4";
     }
 }
@@ -104,7 +105,7 @@ impl Load for Job {
     }
 }
 
-/// Puts are acknowledged one after the other.
+/// Checks that puts are acknowledged in order.
 struct InOrder(u64);
 
 impl Check for InOrder {
@@ -135,12 +136,14 @@ pub fn prepare(job: Job) -> Run {
         Ok(())
     };
     let registry = leak(Registry {
-        nodes: vec![node("echo", "Answers.", &[], &[], |_| Ok(()), echo)],
-        workloads: vec![workload("job", "Asks.", |which: Which| Ok(JOBS[which.job as usize]))],
+        nodes: vec![node("echo", "Echoes each message.", &[], &[], |_| Ok(()), echo)],
+        workloads: vec![workload("job", "Runs one benchmark job.", |which: Which| {
+            Ok(JOBS[which.job as usize])
+        })],
         faults: faults::words(),
         checks: vec![CheckWord {
             word: "in_order",
-            about: "puts are acknowledged one after the other",
+            about: "puts are acknowledged in order",
             claim: Property::Always,
             make: |_| Ok(Box::new(InOrder(0))),
         }],

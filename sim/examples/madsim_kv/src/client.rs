@@ -18,7 +18,7 @@ host::settings! {
     pub struct Params {
         /// The number of concurrent clients.
         clients: u64 = "6", "1..1000";
-        /// The number of puts of each client.
+        /// The number of puts per client.
         puts: u64 = "100", "1..1000000";
         /// The number of keys.
         keys: u64 = "300", "1..1000000";
@@ -27,9 +27,9 @@ host::settings! {
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The workload `shard_put`.
+/// Returns the registry entry of the `shard_put` workload.
 pub fn word() -> Word<Arc<dyn Workload>> {
-    let about = "Clients put numbers under random keys and read them back at the end.";
+    let about = "Clients write numbers to random keys and read them back at the end.";
     workload("shard_put", about, |params: Params| Ok(params))
 }
 
@@ -47,7 +47,8 @@ impl Load for Params {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             for op in (0..self.puts).filter(|op| !client.skips(*op)) {
-                // A keyed stream, so that `shrink` can drop one put without changing the others.
+                // The key depends only on `op`, so that `shrink` can drop one put without changing
+                // the others.
                 let key = client.host.rng("key", op).below(self.keys);
                 let value = (client.number + 1) << 32 | op;
                 client.invoked(op, "put", &format!("k{key}"), value);
@@ -86,7 +87,7 @@ async fn get(client: &Client, key: u64) -> Option<Record> {
     None
 }
 
-/// Sends a request to the shard that owns its key. `None` if no reply came in time.
+/// Sends a request to the shard that owns its key. Returns `None` if no reply arrives in time.
 async fn call(client: &Client, request: Record) -> Option<Record> {
     let shards = &client.members.all;
     let addr = &shards[request.key as usize % shards.len()].client_addr;

@@ -16,7 +16,7 @@ use std::process::ExitCode;
 
 use kernel::registry::{NoParams, Registry, node};
 
-/// The stock checks that apply to any key-value store.
+/// The built-in checks that apply to any key-value store.
 const CHECKS: [&str; 2] = ["acked_durable", "latency"];
 
 fn main() -> ExitCode {

@@ -11,8 +11,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// The size of an encoded record. It divides a sector, so a power loss keeps or loses a record as a
-    /// whole.
+    /// The size of an encoded record. It divides the sector size, so a power loss cannot tear a
+    /// record.
     pub const SIZE: usize = 32;
 
     pub fn encode(self) -> Vec<u8> {

@@ -21,10 +21,10 @@ pub const PLANTS: &[(&str, &str)] =
 const LINGER: Duration = Duration::from_millis(2);
 const LOG: Class = Class("log");
 
-/// A request, and where the writer sends the key's record.
+/// A request, and the channel on which the writer returns the key's record.
 type Job = (Record, oneshot::Sender<Record>);
 
-/// Called at each boot.
+/// Runs a shard. It is called at boot, and again after every crash.
 pub async fn run(host: Host, members: Members) -> io::Result<()> {
     let (log, table) = recover(&host).await?;
     let (jobs, queue) = mpsc::channel(64);
@@ -58,7 +58,7 @@ fn last_version(table: &BTreeMap<u64, Record>) -> u64 {
     table.values().map(|record| record.version).max().unwrap_or(0)
 }
 
-/// Answers the requests of one connection until it closes.
+/// Serves the requests on one connection until it closes.
 async fn serve(
     conn: Conn,
     jobs: mpsc::Sender<Job>,
@@ -75,7 +75,7 @@ async fn serve(
     }
 }
 
-/// The group commit loop.
+/// Runs the group commit loop.
 async fn write(
     log: File,
     mut table: BTreeMap<u64, Record>,

@@ -1,11 +1,12 @@
-//! What `sim/docs/madsim.md` says of this example: it survives its faults, replays exactly, and its
-//! injected bug is caught.
+//! Tests the statements in `sim/docs/madsim.md` about this example: it survives its faults, it is
+//! deterministic, and its injected bug is caught.
 
 use std::process::Command;
 
 use serde_json::Value;
 
-/// The exit code and the lines of JSON.
+/// Runs the example with the arguments in `line`. Returns its exit code and its lines of JSON
+/// output.
 fn madsim_kv(line: &str) -> (Option<i32>, Vec<Value>) {
     let output = Command::new(env!("CARGO_BIN_EXE_madsim-kv"))
         .args(line.split_whitespace())
@@ -30,7 +31,7 @@ fn no_put_is_lost_under_crashes_and_pauses() {
 }
 
 #[test]
-fn a_seed_is_one_run() {
+fn runs_are_deterministic() {
     let (code, lines) = madsim_kv("verify shard_swarm --seeds 0..20");
     assert_eq!(code, Some(0), "{lines:?}");
 }

@@ -1,11 +1,11 @@
-//! A user's own system, plugged in: this registry is all that Wavetank has to know. The node, its load and
-//! its claim are files beside it; machines, faults and two generic checks are the stock ones, and command
-//! line, sweeps, stories and `verify` come with them. `sim/docs/your-node.md` walks
-//! through it.
+//! Plugs a custom system into Wavetank. The registry combines the node, workload and check in this
+//! directory with a built-in profile, the built-in faults and two generic checks. `cli::main` then
+//! provides the command line, including sweeps, timelines and `verify`. See `sim/docs/your-node.md`
+//! for a walkthrough.
 
 #[cfg(not(madsim))]
 compile_error!(
-    "build it inside the project's folder, where .cargo/config.toml sets `--cfg madsim`"
+    "build this inside the project directory, where .cargo/config.toml sets `--cfg madsim`"
 );
 
 mod node;
@@ -16,7 +16,7 @@ use std::process::ExitCode;
 
 use kernel::registry::{Builtin, Registry, node};
 
-/// The stock checks that know no Raft.
+/// The built-in checks that apply to any key-value store.
 const STOCK: [&str; 2] = ["acked_durable", "latency"];
 
 const SCENARIOS: &[Builtin] = &[
@@ -26,8 +26,7 @@ const SCENARIOS: &[Builtin] = &[
 ];
 
 fn main() -> ExitCode {
-    let about =
-        "A key-value store on a primary and its backup, which takes over when it hears nothing.";
+    let about = "A key-value store with a primary, and a backup that takes over after a timeout.";
     let mut checks = checks::words();
     checks.retain(|check| STOCK.contains(&check.word));
     checks.push(one_primary::word());

@@ -1,15 +1,17 @@
-//! The system under test: a primary takes puts, ships its log to one backup, and acknowledges a put once
-//! both have synced it. A backup that hears nothing takes over in a view of its own: n1 leads the odd views,
-//! n2 the even ones, and the higher view wins when they meet.
+//! The system under test: a key-value store with a primary and a backup. The primary accepts puts,
+//! replicates its log to the backup, and acknowledges a put once both have fsynced it. A backup
+//! that stops receiving messages takes over in a new view. n1 leads the odd views and n2 the even
+//! ones, and the higher view wins when the nodes reconnect.
 //!
-//! It cannot tell a dead peer from one that it does not reach, and with `alone = "yes"` it does not care:
-//! either side of a cut goes on by itself, and both acknowledge. That is split brain, and `one_primary`
-//! finds it. With `alone = "no"` a put needs both disks, so two primaries can believe in themselves and
-//! neither acknowledges: safe, and nothing is acknowledged while either node is away. To be available as
-//! well takes three nodes and a majority.
+//! A node cannot distinguish a dead peer from an unreachable one. With `alone = "yes"`, both sides
+//! of a partition therefore acknowledge puts. That is split brain, which the `one_primary` check
+//! detects. With `alone = "no"`, a put needs both disks, so there can be two primaries but neither
+//! acknowledges anything. That is safe, but the store is unavailable while either node is down or
+//! unreachable. To be both safe and available, a system needs three nodes and a majority.
 //!
-//! Left out: a log that is ever cut, values that are more than a number, and one put at a time is all it
-//! does. Everything goes through `host`, so this file would run on sockets and disks as it is.
+//! All I/O goes through `host`, so this file also runs unchanged on real sockets and disks.
+//!
+//! Not supported: log compaction, values other than integers, and concurrent puts.
 
 use std::io;
 use std::sync::Arc;
@@ -23,58 +25,60 @@ use host::{
 use tokio::sync::Mutex;
 
 host::settings! {
-    /// How the pair is kept together.
+    /// The settings of a node.
     pub struct Config {
-        /// The primary ships, or says that there is nothing to ship, so often.
+        /// How often the primary sends new entries, or an empty heartbeat, to the backup.
         heartbeat: Duration = "20ms", "1ms..1h";
-        /// n1 takes over after hearing nothing for so long, n2 after twice that.
+        /// How long n1 waits without a message from the primary before it takes over. n2 waits
+        /// twice as long.
         takeover: Duration = "200ms", "1ms..1h";
-        /// Whether a primary that does not reach its backup acknowledges puts by itself.
+        /// Whether a primary acknowledges puts while its backup is unreachable.
         alone: Word = "yes", "yes|no";
     }
 }
 
 impl Config {
-    /// Refuses what cannot work.
+    /// Rejects a takeover timeout that is too short for the heartbeat interval.
     pub fn validate(&self) -> Result<(), String> {
         match self.heartbeat * 4 <= self.takeover {
             true => Ok(()),
-            false => Err("takeover must be at least four heartbeats".into()),
+            false => Err("`takeover` must be at least four times `heartbeat`".into()),
         }
     }
 }
 
-/// The first word of a message.
+/// Message types and response codes. A message is a list of `u64`s that starts with one of these,
+/// except for the response to `REPLICATE`.
 pub mod verb {
-    /// `[SHIP, view, first, (view, key, value)..]` -> `[view, length of the log]`.
+    /// `[REPLICATE, view, first index, (view, key, value)..]` -> `[view, log length]`.
     pub const SHIP: u64 = 1;
-    /// `[PUT, key, value]` -> `[DONE, version]`, `[UNKNOWN]` or `[ELSEWHERE]`.
+    /// `[PUT, key, value]` -> `[OK, version]`, `[UNKNOWN]` or `[UNAVAILABLE]`.
     pub const PUT: u64 = 2;
-    /// `[GET, key]` -> `[DONE, version, value]`, `[MISSING]` or `[ELSEWHERE]`.
+    /// `[GET, key]` -> `[OK, version, value]`, `[NOT_FOUND]` or `[UNAVAILABLE]`.
     pub const GET: u64 = 3;
-    /// It is so.
+    /// The request succeeded.
     pub const DONE: u64 = 4;
-    /// It may be so.
+    /// The put may or may not take effect.
     pub const UNKNOWN: u64 = 5;
-    /// Not here and not now: ask the other node.
+    /// This node cannot serve the request now. The client should try the other node.
     pub const ELSEWHERE: u64 = 6;
-    /// There is no such key.
+    /// The key does not exist.
     pub const MISSING: u64 = 7;
 }
 
-/// What the checks and the story are told.
+/// The events that a node emits for checks, fault triggers and the timeline.
 #[derive(Debug)]
 pub enum PairEvent {
-    /// It leads this view.
+    /// The node became the primary of `view`.
     Primary { view: u64 },
-    /// It follows this view.
+    /// The node became the backup in `view`.
     Backup { view: u64 },
-    /// It promised a put to a client.
+    /// The node acknowledged the put at log position `index` to a client.
     Acked { view: u64, index: u64 },
 }
 
 impl PairEvent {
-    /// What triggers can wait for.
+    /// The event names, which fault triggers can refer to.
     pub const WORDS: &'static [&'static str] = &["took_over", "backs_up", "put_acked"];
 }
 
@@ -93,7 +97,7 @@ impl Event for PairEvent {
         match self {
             PairEvent::Primary { view } => format!("primary, view {view}"),
             PairEvent::Backup { view } => format!("backup, view {view}"),
-            PairEvent::Acked { view, index } => format!("acknowledges {index}, view {view}"),
+            PairEvent::Acked { view, index } => format!("acknowledges entry {index}, view {view}"),
         }
     }
     fn facts(&self, facts: &mut Facts<'_>) {
@@ -120,25 +124,25 @@ impl Event for PairEvent {
 const LOG: Class = Class("log");
 const PEER: Class = Class("ship");
 const CLIENT: Class = Class("client");
-/// view, key, value and their sum: a torn record does not add up.
+/// The size of a log record: view, key, value, and a checksum that detects torn writes.
 const RECORD: u64 = 32;
-/// The key of the entry with which a view begins.
+/// The reserved key of the entry that a new primary appends at the start of its view.
 const BEGINS: u64 = u64::MAX;
 
-/// (view, key, value).
+/// A log entry: `[view, key, value]`.
 type Entry = [u64; 3];
 
 struct State {
     file: File,
-    /// What is in the file, synced.
+    /// The entries that are durable in `file`.
     log: Vec<Entry>,
-    /// The highest view heard of.
+    /// The highest view that this node has seen.
     view: u64,
     primary: bool,
-    /// When the primary was last heard.
+    /// When this node last received a message from the primary.
     heard: Mono,
     link: Option<(Sender, Receiver)>,
-    /// How much of the log the backup has synced; `None` while it is silent.
+    /// The number of entries that the backup has fsynced, or `None` while it is unreachable.
     shipped: Option<u64>,
 }
 
@@ -150,12 +154,17 @@ struct Node {
     state: Mutex<State>,
 }
 
-/// Runs a node of the pair; called at every boot, with the same disk.
+/// Runs one node of the pair. It is called at boot, and again with the same disk after every crash.
 pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()> {
     let (me, peer) = match &members.all[..] {
         [one, two] if members.me == one.id => (one, two),
         [one, two] if members.me == two.id => (two, one),
-        _ => return Err(io::Error::new(io::ErrorKind::InvalidInput, "a pair has two hosts")),
+        _ => {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "this system needs exactly two hosts",
+            ));
+        }
     };
     let (file, log) = recover(&host).await?;
     let view = log.last().map_or(0, |e| e[0]);
@@ -175,7 +184,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     Ok(())
 }
 
-/// Reads the log up to the first record that does not add up, and cuts the rest.
+/// Reads the log up to the first record with a bad checksum, and truncates the file there.
 async fn recover(host: &Host) -> io::Result<(File, Vec<Entry>)> {
     let file = host.disk().open("log", OpenMode::CreateIfMissing).await?;
     host.disk().sync_dir().await?;
@@ -194,7 +203,7 @@ async fn accept(node: Arc<Node>, listener: Listener) {
             Ok(conn) => {
                 let serving = node.clone();
                 node.host.thread("pair").spawn("serve", async move {
-                    // A connection that breaks is the other end's to mend.
+                    // Ignore errors: if the connection breaks, the other end reconnects.
                     let _ = serving.serve(conn).await;
                 });
             }
@@ -220,7 +229,7 @@ impl Node {
         Ok(())
     }
 
-    /// A put: on the own disk, then on the backup's, then acknowledged.
+    /// Appends a put to the local log, replicates it to the backup, and returns the response.
     async fn put(&self, key: u64, value: u64) -> io::Result<Vec<u64>> {
         let mut state = self.state.lock().await;
         let alone = self.config.alone.0 == "yes";
@@ -250,7 +259,8 @@ impl Node {
         }
     }
 
-    /// A heartbeat of the primary; a look at the clock of the backup.
+    /// Runs once per heartbeat interval. A backup takes over if its timeout has expired, and a
+    /// primary replicates its log.
     async fn tick(&self) -> io::Result<()> {
         let mut state = self.state.lock().await;
         let silent = self.host.clock().now().since(state.heard);
@@ -268,7 +278,7 @@ impl Node {
         Ok(())
     }
 
-    /// Sends the backup what it lacks, until it has everything or does not answer.
+    /// Sends the backup its missing entries, until it is up to date or stops responding.
     async fn ship(&self, state: &mut State) {
         loop {
             let first = state.shipped.unwrap_or(0);
@@ -313,7 +323,8 @@ impl Node {
         (state.primary, state.view, state.heard) = (false, view, self.host.clock().now());
     }
 
-    /// The backup's side of a shipment. A log of another view is replaced as a whole.
+    /// Handles a `REPLICATE` message on the backup. If the local log ends in a different view, the
+    /// primary's log replaces all of it.
     async fn follow(&self, view: u64, first: u64, words: &[u64]) -> io::Result<Vec<u64>> {
         let mut state = self.state.lock().await;
         if view < state.view {
@@ -343,7 +354,7 @@ impl Node {
         Ok(())
     }
 
-    /// Another log in place of this one, at once or not at all.
+    /// Atomically replaces the log with `entries`.
     async fn replace(&self, state: &mut State, entries: &[Entry]) -> io::Result<()> {
         let disk = self.host.disk();
         let file = disk.open("log.new", OpenMode::Fresh).await?;
@@ -365,12 +376,12 @@ fn records(entries: &[Entry]) -> Chunks {
     frame(&words)
 }
 
-/// Numbers as bytes.
+/// Encodes integers as little-endian bytes.
 pub fn frame(words: &[u64]) -> Chunks {
     words.iter().flat_map(|n| n.to_le_bytes()).collect::<Vec<u8>>().into()
 }
 
-/// Bytes as numbers; what is left over is dropped.
+/// Decodes little-endian integers, ignoring any trailing bytes.
 pub fn numbers(bytes: &Chunks) -> Vec<u64> {
     let flat = bytes.to_bytes();
     let (words, _) = flat.as_chunks::<8>();
@@ -382,20 +393,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_torn_record_does_not_add_up() {
+    fn torn_record_fails_its_checksum() {
         let whole = numbers(&records(&[[1, BEGINS, 0], [1, 7, 9]]));
         let adds_up = |words: &[u64]| {
             words.chunks_exact(4).map_while(|r| (r[3] == sum(r)).then_some(())).count()
         };
         assert_eq!(adds_up(&whole), 2);
-        assert_eq!(adds_up(&whole[..7]), 1, "the end is missing");
+        assert_eq!(adds_up(&whole[..7]), 1, "the last record is truncated");
         let mut zeroes = whole.clone();
         zeroes[4..].fill(0);
-        assert_eq!(adds_up(&zeroes), 1, "the end was never written");
+        assert_eq!(adds_up(&zeroes), 1, "the last record was never written");
     }
 
     #[test]
-    fn a_takeover_needs_some_heartbeats_of_silence() {
+    fn takeover_must_be_at_least_four_heartbeats() {
         let mut config = Config::default();
         assert!(config.validate().is_ok());
         config.takeover = config.heartbeat * 3;

@@ -1,27 +1,28 @@
-//! The claim that a pair stands or falls with: views only go forward. Once a put was acknowledged in a view,
-//! none is acknowledged in an earlier one; whoever does so is a primary that has been replaced. Two nodes
-//! that only believe to be primary do no harm, and this check leaves them alone. What a stale primary
-//! answers to reads is not looked at.
+//! The pair's main invariant: once a put is acknowledged in a view, no put is acknowledged in an
+//! earlier view. A violation means that a replaced primary still accepts writes. Two nodes may both
+//! consider themselves primary, as long as the stale one acknowledges nothing.
+//!
+//! Not checked: reads from a stale primary.
 
 use kernel::check::{Check, Fact, Finding, View};
 use kernel::registry::{CheckWord, Claim};
 
 use crate::node::PairEvent;
 
-/// The word `one_primary`.
+/// Returns the registry entry of the `one_primary` check.
 pub fn word() -> CheckWord {
     CheckWord {
         word: "one_primary",
-        about: "once a put was acknowledged in a view, none is acknowledged in an earlier one",
+        about: "once a put is acknowledged in a view, no put is acknowledged in an earlier view",
         claim: Claim::Always,
         make: |argument| match argument {
             None => Ok(Box::new(OnePrimary::default())),
-            Some(_) => Err("it takes no argument".into()),
+            Some(_) => Err("`one_primary` takes no argument".into()),
         },
     }
 }
 
-/// The latest view in which somebody acknowledged, and who.
+/// The highest view in which a put was acknowledged, and the host that acknowledged it.
 #[derive(Default)]
 struct OnePrimary {
     view: u64,

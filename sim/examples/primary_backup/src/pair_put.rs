@@ -1,7 +1,11 @@
-//! Clients that put numbers under a few keys, one after another, and read all keys back after the blackout.
-//! They know no primary: each put begins at a node of chance, as behind a load balancer. What was sent and
-//! not answered is recorded as unknown and never repeated: a second put would hide whether the first was
-//! lost. Left out: reads during the load.
+//! The workload. Each client writes numbers to a few shared keys, one put at a time. After the
+//! final power loss, the clients read all keys back.
+//!
+//! Clients do not track the primary: each put starts at a random node, as it would behind a load
+//! balancer. A put without a response is recorded as unknown and is not retried, because a retry
+//! would hide whether the first attempt was lost.
+//!
+//! Not supported: reads during the load phase.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,22 +21,22 @@ use crate::node::{frame, numbers, verb};
 host::settings! {
     /// The parameters of `pair_put`.
     pub struct Params {
-        /// How many clients put at the same time.
+        /// The number of concurrent clients.
         clients: u64 = "4", "1..1000";
-        /// Puts over all clients.
+        /// The total number of puts, across all clients.
         count: u64 = "400", "1..1000000";
-        /// Keys that they share.
+        /// The number of keys, which all clients share.
         keys: u64 = "20", "1..1000000";
         /// The pause after each put.
         think: Span = "10ms..30ms", "0ns..1h";
-        /// How long a put is tried.
+        /// The timeout of a put.
         within: Duration = "2s", "1ms..1h";
     }
 }
 
-/// The word `pair_put`.
+/// Returns the registry entry of the `pair_put` workload.
 pub fn word() -> Word<Arc<dyn Workload>> {
-    let about = "Clients put numbers under a few keys and read them back after a blackout.";
+    let about = "Clients write numbers to a few keys and read them back after a final power loss.";
     workload("pair_put", about, |params: Params| Ok(PairPut { params }))
 }
 
@@ -96,17 +100,17 @@ impl Load for PairPut {
     }
 }
 
-/// What became of a request.
+/// The outcome of a request.
 enum Answer {
-    /// The primary's answer.
+    /// The primary responded.
     Said(Vec<u64>),
-    /// It was sent; no answer came.
+    /// The request was sent, but no response arrived. It may have taken effect.
     Lost,
-    /// No primary took it in time.
+    /// No node accepted the request before the deadline, so it had no effect.
     Unheard,
 }
 
-/// A client's connections, and the node that it asks next.
+/// A client's connections to the nodes, and the node that it tries next.
 struct Asker {
     target: usize,
     links: Vec<Option<(Sender, Receiver)>>,
@@ -153,7 +157,7 @@ impl Asker {
         Answer::Unheard
     }
 
-    /// The other node next time.
+    /// Makes the other node the target of the next attempt.
     fn turn(&mut self) {
         self.target = (self.target + 1) % self.client.members.all.len();
     }

@@ -1,8 +1,13 @@
-//! What the manual (`sim/docs/your-node.md`) promises of this program: a seed on which its own claim fails,
-//! the setting that removes it, one run per seed, a registry of less than 60 lines, and words that are found
-//! from wherever it is started. What the page shows of its runs and of its registry is compared.
+//! Tests the statements in `sim/docs/your-node.md` about this example: a seed violates
+//! `one_primary`, one setting fixes it, runs are deterministic, the registry has fewer than 60
+//! lines, and the scenarios are found from any working directory. It also checks the manual's
+//! transcripts and source excerpts.
 
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a test is no node")]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "tests do not run in the simulator"
+)]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +24,7 @@ mod seeds;
 #[path = "../../../tests/update.rs"]
 mod update;
 
-/// How the manual and the program itself say it is started.
+/// The command prefix that the manual and the program's output use.
 const PROGRAM: &str = "cargo run --release -p primary-backup -- ";
 
 fn home() -> &'static Path {
@@ -30,11 +35,11 @@ fn root() -> PathBuf {
     home().join("../../..")
 }
 
-/// A folder that is not there yet.
+/// Returns the path of a scratch directory that does not exist yet.
 fn scratch(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("pair-{name}"));
     if dir.exists() {
-        fs::remove_dir_all(&dir).expect("a scratch folder can be removed");
+        fs::remove_dir_all(&dir).expect("the scratch directory can be removed");
     }
     dir
 }
@@ -57,14 +62,15 @@ fn json(line: &str) -> Value {
 }
 
 #[test]
-fn the_pair_splits_in_some_seed_and_the_setting_keeps_it_whole() {
+fn some_seed_has_split_brain_and_the_setting_fixes_it() {
     let run = |seed: u64, set: &str| json(&format!("run pair_swarm --seed {seed} {set}"));
     let acks = |run: &Value| run["measures"]["acks"].as_f64().unwrap();
     let fired = |run: &Value| -> Vec<Value> {
         let faults = run["faults"].as_array().unwrap().iter().filter(|fault| fault["fired"] != 0);
         faults.map(|fault| serde_json::json!([fault["kind"], fault["fired"]])).collect()
     };
-    // The manual describes a single partition, which the cured pair meets too and works through.
+    // The manual describes a single partition. With the fix, the same partition must occur, and
+    // puts must still succeed.
     let seed = seeds::find("split_brain", 0..1000, |seed| {
         let ill = run(seed, "");
         if ill["verdict"] != "fail" || fired(&ill) != [serde_json::json!(["network_partition", 1])]
@@ -82,7 +88,7 @@ fn the_pair_splits_in_some_seed_and_the_setting_keeps_it_whole() {
 }
 
 #[test]
-fn among_many_seeds_only_the_setting_decides() {
+fn sweep_fails_without_the_fix_and_passes_with_it() {
     let sweep = |set: &str| {
         let folder = scratch(if set.is_empty() { "swarm-yes" } else { "swarm-no" });
         let line = format!("sweep pair_swarm --seeds 0..60 --out {} {set}", folder.display());
@@ -93,7 +99,7 @@ fn among_many_seeds_only_the_setting_decides() {
 }
 
 #[test]
-fn the_storm_and_its_cure_are_the_tour_and_its_commands_run() {
+fn tour_shows_the_failure_and_its_fix_and_its_commands_succeed() {
     let tour = pair(&root(), "");
     assert_eq!(tour.status.code(), Some(0), "{tour:?}");
     let text = stdout(&tour);
@@ -113,7 +119,7 @@ fn the_storm_and_its_cure_are_the_tour_and_its_commands_run() {
 }
 
 #[test]
-fn a_seed_is_one_run() {
+fn runs_are_deterministic() {
     let cured = format!("pair_swarm --seed {} --set alone=no", seeds::get("split_brain"));
     for line in ["pair_swarm --seeds 0..3", &cured, "partition_splits_pair"] {
         let output = pair(&root(), &format!("verify {line}"));
@@ -122,7 +128,7 @@ fn a_seed_is_one_run() {
 }
 
 #[test]
-fn its_words_are_found_from_wherever_it_is_started() {
+fn scenarios_are_found_from_any_directory() {
     for folder in [home(), &root(), Path::new(env!("CARGO_TARGET_TMPDIR"))] {
         let output = pair(folder, "list --format json");
         let list: Value = serde_json::from_str(&stdout(&output)).unwrap();
@@ -138,7 +144,11 @@ fn its_words_are_found_from_wherever_it_is_started() {
         assert_eq!(run.status.code(), Some(0), "{}: {run:?}", folder.display());
     }
     let unknown = pair(&root(), "run leader_crash");
-    assert_eq!(unknown.status.code(), Some(64), "the project's own scenarios are not its words");
+    assert_eq!(
+        unknown.status.code(),
+        Some(64),
+        "Wavetank's own scenarios are not in this registry"
+    );
 }
 
 fn sorted<'a>(names: &[&'a str]) -> Vec<&'a str> {
@@ -148,7 +158,7 @@ fn sorted<'a>(names: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
-fn the_registry_takes_less_than_sixty_lines() {
+fn registry_has_fewer_than_sixty_lines() {
     let lines = fs::read_to_string(home().join("src/main.rs")).unwrap().lines().count();
     assert!(lines < 60, "{lines} lines");
 }
@@ -163,11 +173,14 @@ fn transcripts_in_the_manual_are_golden() {
 }
 
 #[test]
-fn the_manual_shows_its_sources() {
+fn manual_excerpts_match_the_sources() {
     let page = fs::read_to_string(root().join("sim/docs/your-node.md")).unwrap();
     let sources = ["main.rs", "one_primary.rs"].map(|name| home().join("src").join(name));
     let sources: String = sources.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
     for block in pages::blocks(&page, "rust") {
-        assert!(sources.contains(block), "no longer so:\n{block}");
+        assert!(
+            sources.contains(block),
+            "this excerpt in the manual no longer matches the source:\n{block}"
+        );
     }
 }

@@ -7,30 +7,31 @@ use super::network::Links;
 use crate::machine::Load;
 use crate::systems::System;
 
-/// What to run for real and in simulation.
+/// The cluster and workload to run, both with real processes and in simulation.
 #[derive(Clone, Debug)]
 pub struct CompareConfig {
-    /// A directory for the members' logs. The default is below
+    /// A directory for the members' logs. The default is under
     /// [`Session::state`](kernel::session::Session::state).
     pub dir: Option<PathBuf>,
-    /// The profile to predict from. Without one, the machine is measured.
+    /// The profile to predict from. If `None`, the host is measured.
     pub profile: Option<String>,
-    /// The cluster and its writes.
+    /// The cluster size and write load.
     pub load: Load,
-    /// The system that the store is set up to resemble.
+    /// The system that the store is configured to resemble.
     pub system: &'static System,
-    /// The members' settings, where they differ from the system's defaults.
+    /// The members' settings (`--now`), where they differ from the system's defaults.
     pub now: Vec<(String, String)>,
-    /// The number of real runs, and of simulated ones; at least 2.
+    /// The number of real runs per configuration, and also of simulated ones. At least 2.
     pub runs: u64,
     /// How long each run writes before the first kill.
     pub steady: Duration,
-    /// The number of leaders that are killed in each run.
+    /// The number of times that the leader is killed in each run.
     pub kills: u32,
-    /// What the first change adds to each fsync; zero skips it.
+    /// The delay added to each fsync in the second configuration. Zero skips that configuration.
     pub slower_syncs: Duration,
-    /// What the second change adds to the one-way latency; zero skips it.
+    /// The delay added to the one-way latency in the third configuration. Zero skips that
+    /// configuration.
     pub slower_links: Duration,
-    /// How members are connected. The default is namespaces, where they are available.
+    /// How members are connected. The default is network namespaces, if they are available.
     pub links: Option<Links>,
 }

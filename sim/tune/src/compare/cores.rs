@@ -1,18 +1,20 @@
-//! What real processes ask of this machine's cores: how long their threads ran, and how long they were ready
-//! to run and had no core. The simulated store takes neither, so this tells how much of a miss is theirs.
-//! Source: `/proc/PID/task/TID/schedstat`, by Linux's `Documentation/scheduler/sched-stats.rst`.
+//! Measures how long the threads of real processes ran, and how long they were runnable but waiting
+//! for a core. The simulated store spends no time on either, so these times show how much of a
+//! prediction error they explain. They come from `/proc/PID/task/TID/schedstat`; see Linux's
+//! `Documentation/scheduler/sched-stats.rst`.
 //!
-//! Left out: threads that end meanwhile, and the kernel's own.
+//! Not counted: threads that exit during the measurement, and kernel threads.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-/// Nanoseconds so far of each thread: on a core, and waiting for one.
+/// A snapshot of each thread's cumulative nanoseconds: `[running, waiting for a core]`.
 pub struct Threads(BTreeMap<PathBuf, [u64; 2]>);
 
 impl Threads {
-    /// Those of these processes; none if the kernel does not count.
+    /// Reads the times of all threads of these pids. The result is empty if the kernel has no
+    /// scheduler statistics.
     pub fn of(processes: &[u32]) -> Threads {
         let listed = processes.iter().flat_map(|id| fs::read_dir(format!("/proc/{id}/task")));
         let read = |thread: fs::DirEntry| {
@@ -23,7 +25,8 @@ impl Threads {
         Threads(listed.flatten().flatten().filter_map(read).collect())
     }
 
-    /// Both sums over all threads since then, if anything was counted.
+    /// Returns the `[running, waiting]` time of all threads since `before`, or `None` if no running
+    /// time was recorded.
     pub fn since(&self, before: &Threads) -> Option<[u64; 2]> {
         let sum = |at: usize| {
             let then = |thread| before.0.get(thread).map_or(0, |both| both[at]);
@@ -38,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_threads_count_whole_and_those_that_ended_not_at_all() {
+    fn new_threads_count_in_full_and_exited_threads_are_ignored() {
         let threads = |all: &[(&str, [u64; 2])]| {
             Threads(all.iter().map(|(name, both)| (PathBuf::from(name), *both)).collect())
         };

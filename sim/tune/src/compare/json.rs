@@ -41,7 +41,7 @@ struct RateJson {
     simulated: f64,
 }
 
-/// For each real write, how long threads ran and how long they waited for a CPU.
+/// The milliseconds per real write that threads ran, and that they waited for a core.
 #[derive(Serialize)]
 struct CpuJson {
     ran: f64,
@@ -49,7 +49,7 @@ struct CpuJson {
 }
 
 impl CompareResult {
-    /// The result as a line of JSON.
+    /// Formats the result as one line of JSON.
     pub fn json(&self) -> String {
         kernel::json::line(&CompareJson {
             links: self.links.word(),

@@ -1,7 +1,8 @@
-//! A real member: the scenario's node on the real backend of the host interface, in a process of its own,
-//! which nobody types. It says on stdout each role that it takes, and ends with whoever started it.
+//! A real cluster member: an internal child process that runs the scenario's node on the real
+//! backend of the host interface. It prints each role change to stdout, and exits when its parent
+//! does.
 //!
-//! Left out: all that an operator wants of a server, which `wavetank-node` has.
+//! It has no operational features; see `wavetank-node` for a real server.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -20,24 +21,24 @@ use kernel::session::Session;
 /// The first argument of a member's process.
 pub const COMMAND: &str = "real-member";
 
-/// What a member is started with.
+/// The arguments of a member's process.
 #[derive(Serialize, Deserialize)]
 pub struct MemberSpec {
     /// The member's id.
     pub me: u64,
-    /// What is added to each fsync.
+    /// The delay added to each fsync.
     pub syncs: Duration,
-    /// For each member, its addresses for peers and for clients.
+    /// The peer address and then the client address of each member.
     pub addresses: Vec<String>,
 }
 
-/// Members by their addresses, two for each.
+/// Builds the member list from two addresses per member: one for peers, then one for clients.
 pub fn members(me: u64, addresses: &[String]) -> Members {
     let member = |(id, both): (u64, &[String])| Member::new(id, both[0].as_str(), both[1].as_str());
     Members { me, all: (1..).zip(addresses.chunks_exact(2)).map(member).collect() }
 }
 
-/// Ends this process when its stdin is closed, as it is when whoever holds it ends in any way.
+/// Exits this process when its stdin is closed, which happens however the parent terminates.
 pub fn end_with_parent() {
     std::thread::spawn(|| {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
@@ -45,7 +46,7 @@ pub fn end_with_parent() {
     });
 }
 
-/// A line: the role, and what the event says.
+/// If `event` changes the node's role, prints the role and the event's text on one line.
 fn tell(event: &dyn Event) {
     if let Some(role) = event.role() {
         let _ = writeln!(io::stdout(), "{} {}", role.word, event.text());

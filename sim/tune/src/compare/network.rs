@@ -1,9 +1,9 @@
-//! What is between real members. With namespaces each has a network stack of its own, and a virtual cable to
-//! a bridge in the namespace of the run, where the clients are. None of them has a name or a way out: the
-//! kernel removes them with their last process. That takes `unshare`, `nsenter` and `ip`, and root or
-//! namespaces of users.
+//! The network between real members. With namespaces, each member has its own network stack,
+//! connected by a veth pair to a bridge in the run's namespace, where the clients are. The
+//! namespaces are anonymous and have no outside route, and the kernel removes each when its last
+//! process exits. This needs `unshare`, `nsenter` and `ip`, and either root or user namespaces.
 //!
-//! Left out: delay by the kernel (netem), which not every kernel has; see `relay`.
+//! Delays are added by `relay`, because not every kernel has netem.
 
 use std::ffi::OsStr;
 use std::io::{self, Read, Write};
@@ -15,20 +15,21 @@ use kernel::error::Error;
 use kernel::session::Session;
 use serde::{Deserialize, Serialize};
 
-/// Addresses within the namespaces begin so.
+/// The /24 prefix of the addresses inside the namespaces.
 const NET: &str = "10.77.0";
 
 /// How members reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Links {
-    /// A network namespace for each, on one bridge.
+    /// One network namespace per member, all on one bridge.
     Namespaces,
-    /// Ports of 127.0.0.1.
+    /// Ports on 127.0.0.1.
     Loopback,
 }
 
 impl Links {
-    /// Those that were asked for, or the best that can be had.
+    /// Returns the requested mode, or an error if it is unavailable. By default, uses namespaces if
+    /// they work, and otherwise loopback.
     pub(crate) fn choose(session: &Session, asked: Option<Links>) -> Result<Links, Error> {
         if asked == Some(Links::Loopback) {
             return Ok(Links::Loopback);
@@ -40,14 +41,14 @@ impl Links {
             (Err(why), Some(_)) => Err(Error::io(Path::new("--links namespaces"), &why)),
             (Err(why), None) => {
                 session.note(&format!(
-                    "members talk over loopback, for there are no network namespaces: {why}\n"
+                    "network namespaces are unavailable, so members use loopback: {why}\n"
                 ));
                 Ok(Links::Loopback)
             }
         }
     }
 
-    /// As it is typed.
+    /// The mode's name, as `--links` accepts it.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Links::Namespaces => "namespaces",
@@ -55,7 +56,8 @@ impl Links {
         }
     }
 
-    /// A program that starts in a namespace of its own, if there are to be any.
+    /// Returns a command that runs `program` in a new network namespace, or directly in loopback
+    /// mode.
     pub(crate) fn apart(self, program: impl AsRef<OsStr>) -> Command {
         if self == Links::Loopback {
             return Command::new(program);
@@ -67,7 +69,7 @@ impl Links {
     }
 }
 
-/// Runs a command; the error has what it said.
+/// Runs a command. If it fails, the error contains its stderr.
 fn done(command: &mut Command) -> io::Result<()> {
     let why = match command.stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() => return Ok(()),
@@ -77,18 +79,20 @@ fn done(command: &mut Command) -> io::Result<()> {
     Err(io::Error::other(why))
 }
 
-/// The places of members.
+/// The members' addresses and network namespaces.
 pub struct Network {
-    /// Where each listens for peers, and for clients.
+    /// The peer address and then the client address of each member.
     pub addresses: Vec<String>,
-    /// The address at which all of them reach this process.
+    /// The IP address at which all members can reach this process.
     pub hub: String,
-    /// A process in each namespace, which keeps it while its member is dead, and ends with this one.
+    /// One process per namespace, which keeps the namespace alive while its member is down. They
+    /// exit with this process.
     keepers: Vec<Child>,
 }
 
 impl Network {
-    /// For so many members; this process was started [`Links::apart`].
+    /// Sets up the network for `members` members. This process must have been started by
+    /// [`Links::apart`].
     pub fn new(links: Links, members: usize) -> io::Result<Network> {
         if links == Links::Loopback {
             return Ok(Network {
@@ -110,7 +114,7 @@ impl Network {
         for n in 1..=members {
             let mut keeper =
                 links.apart("cat").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-            // Once it answers it is in its namespace.
+            // Once `cat` echoes a byte, it is running in the new namespace.
             keeper.stdin.as_mut().expect("piped").write_all(b"\n")?;
             keeper.stdout.as_mut().expect("piped").read_exact(&mut [0])?;
             let cable = format!(
@@ -127,7 +131,8 @@ impl Network {
         Ok(network)
     }
 
-    /// A program that starts at the place of a member, counted from 0.
+    /// Returns a command that runs `program` in the namespace of `member`, which is a zero-based
+    /// index.
     pub fn at(&self, member: usize, program: impl AsRef<OsStr>) -> Command {
         let Some(keeper) = self.keepers.get(member) else { return Command::new(program) };
         let mut command = Command::new("nsenter");

@@ -1,6 +1,6 @@
-//! The result of a comparison. A figure is the median of its runs, and its spread is the mean difference over
-//! all pairs of real runs. On the unchanged machine a prediction may be off by 1.5 times the spread; after a
-//! change, by a quarter of the real figure.
+//! The result of a comparison. A metric's value is its median across runs, and its spread is the
+//! mean difference over all pairs of real runs. The tolerance for a prediction is 1.5 times the
+//! spread in the baseline, and a quarter of the real value after a change.
 
 use kernel::outcome::exit;
 use kernel::study::column::figure;
@@ -12,22 +12,22 @@ use crate::machine::Load;
 use crate::machine::constants::Constants;
 use crate::systems::Timing;
 
-/// The tolerance on the unchanged machine, in spreads.
+/// The tolerance in the baseline, as a multiple of the spread.
 pub const SPREADS: f64 = 1.5;
-/// The tolerance after a change, as a share of the real figure.
+/// The tolerance after a change, as a fraction of the real value.
 pub const SHARE: f64 = 0.25;
 
 /// The result of a comparison.
 pub struct CompareResult {
     pub(super) config: CompareConfig,
-    /// The load that was run.
+    /// The load, with the write rate that the clients were actually set to.
     pub(super) load: Load,
-    /// The members' settings.
+    /// The members' heartbeat interval and election timeout.
     pub(super) timing: Timing,
     pub(super) links: Links,
     /// The profile that the predictions are based on.
     pub(super) machine: Constants,
-    /// The unchanged machine, then the changes.
+    /// The baseline, followed by each change.
     pub(super) all: Vec<Both>,
 }
 
@@ -37,36 +37,36 @@ impl CompareResult {
         self.all.is_empty()
     }
 
-    /// 0 if every figure is within its tolerance.
+    /// Returns 0 if every metric is within its tolerance.
     pub fn exit_code(&self) -> i32 {
         if self.missed() == 0 { exit::OK } else { exit::NOT_SHOWN }
     }
 
-    /// How many figures are off by more than their aim.
+    /// The number of metrics that are outside their tolerance.
     pub(super) fn missed(&self) -> usize {
         self.all.iter().flat_map(Both::rows).filter(|row| !row.is_within()).count()
     }
 }
 
-/// Runs of one machine, both ways.
+/// The real and the simulated runs of one configuration.
 pub struct Both {
-    /// What was changed.
+    /// How the configuration differs from the baseline.
     pub change: Change,
-    /// By real processes.
+    /// The runs of real processes.
     pub real: Vec<Run>,
-    /// By seeds from 0 on.
+    /// One run per seed, starting at seed 0.
     pub simulated: Vec<Run>,
 }
 
-/// One figure of them.
+/// One metric's sorted values in the real and the simulated runs, and how they compare.
 pub struct Row {
     pub real: Vec<f64>,
     pub simulated: Vec<f64>,
-    /// What two real runs differ by.
+    /// The mean difference between two real runs.
     pub spread: f64,
-    /// Simulated less real.
+    /// The simulated median minus the real median.
     pub off: f64,
-    /// What that may be.
+    /// The largest acceptable absolute `error`.
     pub aim: f64,
 }
 
@@ -76,7 +76,7 @@ impl Row {
     }
 }
 
-/// One figure of some runs, sorted.
+/// Returns the sorted values of the metric at `index` in `runs`.
 fn column(runs: &[Run], at: usize) -> Vec<f64> {
     sorted(runs.iter().map(|run| run.figures[at]).collect())
 }
@@ -90,7 +90,7 @@ pub fn median(sorted: &[f64]) -> f64 {
     sorted[(sorted.len() - 1) / 2].midpoint(sorted[sorted.len() / 2])
 }
 
-/// Some runs in a few words.
+/// Summarises the medians of `runs` in one line.
 pub fn line(runs: &[Run]) -> String {
     let [p50, p99, without] = [0, 1, 2].map(|at| figure(median(&column(runs, at))));
     format!("write p50 {p50} ms, p99 {p99} ms, no leader {without} ms")
@@ -113,13 +113,14 @@ impl Both {
         })
     }
 
-    /// Writes a second, real and simulated.
+    /// Returns the median writes per second, as `[real, simulated]`.
     pub fn rates(&self) -> [f64; 2] {
         [&self.real, &self.simulated]
             .map(|runs| median(&sorted(runs.iter().map(|run| run.rate).collect())))
     }
 
-    /// What a real write took of the cores, and waited for them.
+    /// Returns the median milliseconds per real write that threads ran, and that they waited for a
+    /// core.
     pub fn cores_ms(&self) -> Option<[f64; 2]> {
         let all: Vec<[f64; 2]> = self.real.iter().map(|run| run.cores_ms).collect::<Option<_>>()?;
         Some([0, 1].map(|at| median(&sorted(all.iter().map(|both| both[at]).collect()))))
@@ -133,8 +134,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_aim_is_the_spread_of_real_runs_and_after_a_change_a_quarter() {
-        // Pairs differ by 2, 4 and 6.
+    fn tolerance_follows_the_spread_in_the_baseline_and_is_a_quarter_after_a_change() {
+        // The real runs differ pairwise by 2, 4 and 6, so the spread is 4.
         let run = |figures| Run { figures, ..Run::default() };
         let real = [[98.0; 5], [104.0; 5], [100.0; 5]].map(run).to_vec();
         let simulated = vec![run([94.0, 106.1, 125.0, 74.0, 100.0])];

@@ -1,8 +1,10 @@
-//! One real run, in a process of its own, which nobody types: it starts members, runs the scenario's clients
-//! on real machines, kills who leads and starts it again, and prints its figures as one line of JSON.
+//! One real run, in an internal child process. It starts the members, runs the scenario's clients
+//! on the real backend, repeatedly kills and restarts the leader, and prints the metrics as one
+//! line of JSON.
 //!
-//! Who leads it knows from what members say, at the instant it hears it. As in simulation, time without a
-//! leader counts from the first leader on, and an election is a term in which somebody stood.
+//! The leader is tracked through the role changes that members print, timed when they are read. As
+//! in simulation, time without a leader is counted only after the first leader, and an election is
+//! a term with at least one candidate.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +43,7 @@ use report::terminal::out;
 /// The first argument of a real run's process.
 pub const COMMAND: &str = "real-run";
 
-/// What a real run is started with.
+/// The arguments of a real run's process.
 #[derive(Serialize, Deserialize)]
 pub struct RealRun {
     pub script: Script,
@@ -51,9 +53,10 @@ pub struct RealRun {
 }
 
 impl RealRun {
-    /// Runs the scenario in `dir` in a child process, which has exited with all its members when this returns.
+    /// Runs the scenario in `dir` in a child process. The child and all its members have exited
+    /// when this returns.
     pub fn in_a_process(&self, dir: &Path, stop: Stop<'_>) -> Result<Run, Error> {
-        let failed = |why| Error::io(Path::new("a real run"), &why);
+        let failed = |why| Error::io(Path::new("real run"), &why);
         let mut command = self.between.apart(std::env::current_exe().map_err(failed)?);
         command.arg(COMMAND).arg(dir).arg(json::to_string(self));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -68,16 +71,16 @@ impl RealRun {
     }
 }
 
-/// What has been seen of the run.
+/// The write latencies and leadership changes observed so far in the run.
 struct Seen {
-    /// Writes that are under way, by their number.
+    /// The start times of the writes in flight, by operation id.
     asked: BTreeMap<u64, Instant>,
     writes_ns: Vec<u64>,
     leader: Option<usize>,
-    /// Since when there is none, after there was one.
+    /// When the last leader was lost. `None` while there is a leader, and before the first one.
     since: Option<Instant>,
     without: Duration,
-    /// What candidates have said, which is their term.
+    /// The terms that had a candidate, as the candidates printed them.
     terms: BTreeSet<String>,
 }
 
@@ -93,7 +96,7 @@ impl Seen {
         terms: BTreeSet::new(),
     };
 
-    /// A member has said this line, or is dead.
+    /// Records a role change that `member` printed. For a member that was killed, `line` is `dead`.
     fn says(&mut self, member: usize, line: &str, now: Instant) {
         match line.split_once(' ') {
             Some(("leader", _)) => {
@@ -120,10 +123,10 @@ fn hear_client(event: &dyn Event) {
     }
 }
 
-/// Runs, and prints its figures.
+/// The entry point of a real run's process: performs the run and prints its metrics.
 pub fn serve(session: &Session, dir: &Path, spec: &RealRun) -> Result<(), Error> {
     end_with_parent();
-    // Each client is a machine, with descriptors of its own.
+    // Raise the fd limit, because each client is a separate `Machine` with its own fds.
     let most = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most });
     let scenario = session.scenario(&dir.join(FILE).to_string_lossy(), &[])?;
@@ -161,7 +164,7 @@ fn run(dir: &Path, spec: &RealRun, scenario: &Scenario) -> io::Result<Run> {
     let cores_ns = Threads::of(&processes).since(&idle);
     let writes = Samples::of(&steady).ok_or_else(|| {
         let steady = show(script.steady);
-        let hint = "try a longer time-out by --now, or a lower --rate";
+        let hint = "try a longer election timeout with --now, or a lower --rate";
         io::Error::other(format!("no write was acknowledged in {steady}; {hint}"))
     })?;
     let mut kills = 0;
@@ -199,7 +202,8 @@ fn run(dir: &Path, spec: &RealRun, scenario: &Scenario) -> io::Result<Run> {
     })
 }
 
-/// Starts a member, which listens at its own addresses and reaches the others at these.
+/// Starts a member. It listens on its addresses in `network`, and connects to the other members at
+/// their `advertised` addresses.
 fn start(
     dir: &Path,
     spec: &RealRun,
@@ -221,10 +225,11 @@ fn start(
     Ok(child)
 }
 
-/// `kill -9`. A member that has ended by itself spoils the run.
+/// Kills a member with SIGKILL. Fails if the member has already exited, since that invalidates the
+/// run.
 fn kill(member: &mut Child) -> io::Result<()> {
     if let Some(status) = member.try_wait()? {
-        return Err(io::Error::other(format!("a member has ended by itself, {status}")));
+        return Err(io::Error::other(format!("a member exited unexpectedly ({status})")));
     }
     member.kill()?;
     member.wait().map(drop)
@@ -235,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_without_a_leader_runs_from_its_end_to_the_next() {
+    fn leaderless_time_runs_from_losing_a_leader_to_electing_the_next() {
         let mut seen = Seen::NOTHING;
         let begun = Instant::now();
         for (ms, member, line) in [

@@ -1,8 +1,8 @@
-//! A longer link in front of a port: what is sent through it, and the end of a connection, arrives so much
-//! later, in both directions. The first bytes wait for the two more ways that a handshake would take.
+//! A TCP proxy that adds latency. Data and end-of-stream are delayed in both directions. A new
+//! connection is also delayed by one round trip, to account for the handshake.
 //!
-//! Left out: what TCP itself makes of a long link. Its windows and retransmissions see a short one, and a
-//! connection that is refused looks like one that was closed.
+//! Not modelled: the effect of latency on TCP itself. Windows and retransmissions still see a short
+//! link, and a refused connection looks like a closed one.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -10,10 +10,11 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Reads that may be under way in one direction.
+/// The maximum number of delayed reads that are buffered per direction.
 const UNDER_WAY: usize = 4_096;
 
-/// Listens on this host for as long as the process lives, and says at which address.
+/// Starts a proxy on `host` that forwards to `to` for the lifetime of the process. Returns the
+/// proxy's address.
 pub fn relay(host: &str, to: String, delay: Duration) -> io::Result<String> {
     let listener = TcpListener::bind((host, 0))?;
     let address = listener.local_addr()?.to_string();

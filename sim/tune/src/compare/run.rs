@@ -1,4 +1,5 @@
-//! A comparison from start to end: write the scenario, then run it for real and in simulation for each change.
+//! Drives a comparison: writes the scenario, then runs it with real processes and in simulation for
+//! each configuration.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,12 +24,13 @@ use crate::probe::link::{Echo, free_addresses};
 use crate::probe::survey::{Plan, Survey};
 use crate::systems::Timing;
 
-/// The most that each measurement may write.
+/// The maximum number of bytes that each measurement may write.
 const PROBED: Size = Size(320_000_000);
 
-/// A comparison whose options have been checked.
+/// A comparison whose options have been validated.
 ///
-/// Real runs are copies of this executable, whose `main` must call [`serve_if_child`](super::serve_if_child).
+/// Real runs re-execute this program, whose `main` must call
+/// [`serve_if_child`](super::serve_if_child).
 pub struct Comparison<'a> {
     session: &'a Session,
     config: CompareConfig,
@@ -39,7 +41,7 @@ pub struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    /// Checks `config`, and chooses how the members are connected.
+    /// Validates `config`, and chooses how the members are connected.
     pub fn new(session: &'a Session, config: CompareConfig) -> Result<Comparison<'a>, Error> {
         has_node(session)?;
         let timing = (config.system.ours)(config.system.today(&config.now)?);
@@ -58,7 +60,8 @@ impl<'a> Comparison<'a> {
         &self.dir
     }
 
-    /// Runs everything. If `stop` ends that early, the result has the tables that were complete.
+    /// Runs all configurations. If `stop` interrupts it, the result contains the tables that were
+    /// complete.
     pub fn run(self, stop: Stop<'_>) -> Result<CompareResult, Error> {
         let Comparison { session, config, timing, mut machine, links, dir } = self;
         let script =
@@ -66,7 +69,7 @@ impl<'a> Comparison<'a> {
         let load = config.load;
         let logs = load.members * load.rate * load.value.0 * (script.duration().as_secs() + 1);
         let scratch = Scratch::within(&dir, Size(PROBED.0 + logs), "--value, --rate or --steady")?;
-        // The same clients throughout: enough for the slowest.
+        // Use the same clients in every configuration, sized for the slowest one.
         let slowest =
             Change { syncs: config.slower_syncs, links: config.slower_links }.of(&machine);
         let clients = load.clients(&slowest.hardware);
@@ -85,7 +88,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// The runs of a comparison that is under way.
+/// The shared state of a comparison in progress.
 struct Runs<'a> {
     session: &'a Session,
     config: &'a CompareConfig,
@@ -96,7 +99,7 @@ struct Runs<'a> {
 }
 
 impl Runs<'_> {
-    /// Adds table after table.
+    /// Runs the baseline and then each change, and appends each completed table to `tables`.
     fn all(&self, machine: &mut Constants, all: &mut Vec<Both>) -> Result<(), Error> {
         let config = self.config;
         let none = Change::default();
@@ -108,7 +111,7 @@ impl Runs<'_> {
         let runs = (1 + changes.len() as u64) * config.runs;
         let each = (self.script.boot() + self.script.duration()).as_secs() + 1;
         self.session.note(&format!(
-            "{runs} real runs of {each} s each: {} min\n",
+            "{runs} real runs of {each} s each, about {} min in total\n",
             (runs * each).div_ceil(60)
         ));
         self.put(machine)?;
@@ -125,7 +128,8 @@ impl Runs<'_> {
         Ok(())
     }
 
-    /// Real runs, with the machine measured before each: what it does changes from minute to minute.
+    /// Performs the baseline's real runs. The host is measured before each one, because its
+    /// performance varies from minute to minute.
     fn measuring(&self, machine: &mut Constants) -> Result<Vec<Run>, Error> {
         let peers = free_addresses(1).map_err(|why| Error::io(Path::new("loopback"), &why))?;
         let _echo = Echo::at(&peers[0])?;
@@ -176,7 +180,7 @@ impl Runs<'_> {
         (0..self.config.runs).map(one).collect()
     }
 
-    /// Makes this the scenario's machine.
+    /// Writes the profile that the scenario uses.
     fn put(&self, machine: &Constants) -> Result<(), Error> {
         write_atomically(&self.scratch.path.join("machine.toml"), &machine.text(""))
     }

@@ -1,8 +1,8 @@
-//! What happens in a run that is compared, whichever way it is run, and what is measured of it. Latencies are
-//! those of writes that were answered before the first kill: the few that wait for an election would lie
-//! sometimes within the 99th percentile and sometimes beyond it.
+//! The schedule and the metrics that real and simulated runs share. Latencies cover only the writes
+//! acknowledged before the first kill. Otherwise the few writes that wait for an election would
+//! fall sometimes below the 99th percentile and sometimes above it.
 //!
-//! Left out: snapshots, which would make the log's size depend on when it is looked at.
+//! Snapshots are disabled, because they would make the log's size depend on when it is measured.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use crate::systems::{System, Timing};
 use kernel::error::Error;
 use kernel::session::Session;
 
-/// The scenario's file.
+/// The file name of the generated scenario.
 pub const FILE: &str = "compared.toml";
-/// What is measured: its name, and its unit. Time without a leader is that for each kill.
+/// The name and unit of each metric. `no_leader` is the time without a leader per kill.
 pub const FIGURES: [(&str, &str); 5] = [
     ("write_p50", "ms"),
     ("write_p99", "ms"),
@@ -29,78 +29,79 @@ pub const FIGURES: [(&str, &str); 5] = [
     ("log_bytes", "kB"),
 ];
 
-/// What a run came to.
+/// The measurements of one run.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Run {
-    /// Those of [`FIGURES`].
+    /// The values of [`FIGURES`], in the same order.
     pub figures: [f64; 5],
-    /// Writes a second that were acknowledged before the first kill.
+    /// The acknowledged writes per second before the first kill.
     pub rate: f64,
-    /// For each of those, ms that real threads ran, and that they waited for a core.
+    /// The milliseconds per write that threads ran, and that they waited for a core. Only real runs
+    /// have it.
     pub cores_ms: Option<[f64; 2]>,
 }
 
-/// When what happens.
+/// The schedule of a run.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Script {
-    /// From the beginning of the load to the first kill.
+    /// The time from the start of the load phase to the first kill.
     pub steady: Duration,
-    /// The upper election time-out, by which all else goes.
+    /// The maximum election timeout, from which the other times are derived.
     pub election: Duration,
-    /// Leaders that are killed.
+    /// The number of times that the leader is killed.
     pub kills: u32,
 }
 
-/// What is made slower.
+/// The delays that a configuration adds. The default, with no delays, is the baseline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// Each sync.
+    /// The delay added to each fsync.
     pub syncs: Duration,
-    /// Each way over a link.
+    /// The delay added to each direction of a link.
     pub links: Duration,
 }
 
 impl Change {
-    /// What a machine is predicted to be then.
+    /// Returns the profile `machine` with these delays added.
     pub fn of(&self, machine: &Constants) -> Constants {
-        let origin = "As it was, and the change.";
+        let origin = "The baseline value plus the added delay.";
         machine
             .with_syncs(origin, |ns| ns + nanos(self.syncs))
             .with_links(origin, |ns| ns + nanos(self.links))
     }
 
-    /// In a few words.
+    /// A short description for the output.
     pub fn about(&self) -> String {
         match (self.syncs, self.links) {
-            (Duration::ZERO, Duration::ZERO) => "as it is".to_string(),
-            (syncs, Duration::ZERO) => format!("syncs {} slower", show(syncs)),
-            (_, links) => format!("links {} slower each way", show(links)),
+            (Duration::ZERO, Duration::ZERO) => "baseline".to_string(),
+            (syncs, Duration::ZERO) => format!("fsyncs {} slower", show(syncs)),
+            (_, links) => format!("links {} slower in each direction", show(links)),
         }
     }
 }
 
 impl Script {
-    /// From the members' start to the load.
+    /// The time from starting the members to starting the workload.
     pub fn boot(&self) -> Duration {
         Duration::from_millis(300) + 3 * self.election
     }
 
-    /// How long who was killed stays away.
+    /// How long a killed member stays down.
     pub fn down(&self) -> Duration {
         3 * self.election
     }
 
-    /// From the beginning of the load to the kill of that number, counted from 0.
+    /// The time from the start of the load phase to kill `number`, which is zero-based.
     pub fn kill(&self, number: u32) -> Duration {
         self.steady + number * (self.down() + self.election + Duration::from_millis(500))
     }
 
-    /// How long the load lasts.
+    /// The duration of the load phase.
     pub fn duration(&self) -> Duration {
         self.kill(self.kills)
     }
 
-    /// As a scenario's file.
+    /// Returns the text of the scenario file.
     pub fn scenario(
         &self,
         load: &Load,
@@ -134,15 +135,17 @@ snapshot_every = 1000000000
         )
     }
 
-    /// What a seed of the scenario in this folder comes to.
+    /// Simulates one seed of the scenario in `dir`, and returns its metrics.
     pub fn simulate(&self, session: &Session, dir: &Path, seed: u64) -> Result<Run, Error> {
         let run = |duration: Duration| {
             let sets = [("duration".to_string(), show(duration))];
             let scenario = session.scenario(&dir.join(FILE).to_string_lossy(), &sets)?;
             let outcome = kernel::run::run(&scenario, session.registry, &Options::seed(seed));
             let outcome = outcome.map_err(|why| Error::unrun("compare", why))?;
-            let text =
-                format!("seed {seed} of the simulation ends as `{}`", outcome.verdict.word());
+            let text = format!(
+                "the simulation of seed {seed} ended with verdict `{}`",
+                outcome.verdict.word()
+            );
             if outcome.exit_code() == 0 {
                 Ok(outcome)
             } else {
@@ -153,7 +156,9 @@ snapshot_every = 1000000000
         let whole = run(self.duration())?;
         let of = |outcome: &Outcome, word: &str| {
             let number = outcome.measure(word).map(|measure| measure.number());
-            number.ok_or_else(|| Error::data(format!("seed {seed} has not measured {word}")))
+            number.ok_or_else(|| {
+                Error::data(format!("seed {seed} has no value for the metric `{word}`"))
+            })
         };
         let figures = [
             of(&steady, "write_p50")?,

@@ -9,11 +9,11 @@ use kernel::session::Session;
 
 use super::{member, real};
 
-/// Does a real run, or is one of its members, if this process was started for that. Returns `None` at once if
-/// it was not.
+/// Performs a real run, or acts as one of its members, if this process was started for that
+/// purpose. Otherwise returns `None` immediately.
 ///
-/// A [`Comparison`](super::Comparison) starts this executable again, so its `main` has to call this first, and
-/// to exit if it returns `Some`.
+/// A [`Comparison`](super::Comparison) re-executes this program, so `main` must call this function
+/// first, and exit if it returns `Some`.
 pub fn serve_if_child(session: &Session) -> Option<Result<(), Error>> {
     let args: Vec<OsString> = std::env::args_os().collect();
     let [_, command, dir, spec] = args.as_slice() else { return None };

@@ -1,8 +1,8 @@
-//! A profile that is being written: all constants of a machine in the order in which they are explained, each
-//! with its origin. It begins as a copy of another one, so it is always whole; what becomes known replaces
-//! what was there, and says where it is from.
+//! An editable profile: all constants, in the order in which `Hardware` declares them, each with
+//! its origin. It starts as a copy of another profile, so it is always complete. Measured or given
+//! values then replace individual constants.
 //!
-//! Left out: comments of the copied file, and rows that its constants were fitted on once they are replaced.
+//! Not preserved: the comments of the copied file, and the `fitted_on` list of a replaced constant.
 
 use std::path::Path;
 
@@ -15,46 +15,46 @@ use kernel::error::{Error, join};
 use kernel::session::Session;
 use kernel::text::toml_string;
 
-/// One constant as its file has it.
+/// One constant, as it is written in a profile file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Constant {
-    /// `disk_sync`, `cost.log_line.base`.
+    /// For example, `disk_sync` or `cost.log_line.base`.
     pub name: String,
-    /// With its unit.
+    /// The value, with its unit.
     pub value: String,
-    /// What it means.
+    /// A description of the constant.
     pub about: String,
-    /// Where it is from.
+    /// The source of the value.
     pub origin: String,
     fitted_on: Vec<String>,
 }
 
-/// The constants of a machine.
+/// The constants of a profile.
 #[derive(Clone, Debug)]
 pub struct Constants {
     all: Vec<Constant>,
-    /// What they mean together.
+    /// The same constants, parsed.
     pub hardware: Hardware,
 }
 
 impl Constants {
-    /// Those of a profile, by its name or path.
+    /// Loads a profile by name or path.
     pub fn load(session: &Session, name: &str) -> Result<Constants, Error> {
         if !host::text::is_toml(name) {
             let file = format!("{name}.toml");
             let is_word = session.library.profile_text(name).is_ok();
             if !is_word && Path::new(&file).is_file() {
                 return Err(Error::usage(format!(
-                    "--profile: a file goes by its whole name, `{file}`"
+                    "--profile: give the file name with its extension: `{file}`"
                 )));
             }
             if !is_word && Path::new(name).is_file() {
                 return Err(Error::usage(format!(
-                    "--profile: `{name}` is no .toml file; `probe --fio` and `probe --ping` make \
-                     one of those programs' output"
+                    "--profile: `{name}` is not a .toml file; to make a profile from the output \
+                     of fio or ping, use `probe --fio` or `probe --ping`"
                 )));
             }
-            // A word that is none is told with its nearest.
+            // For an unknown name, this error suggests the closest one.
             session.library.profile_text(name)?;
         }
         Constants::read(&session.library.profile(name)?, name)
@@ -64,8 +64,10 @@ impl Constants {
         let mut reader = Reader::new(doc);
         let profile = Profile::read(&mut reader);
         reader.finish();
-        if let Some(problem) = reader.problems.iter().find(|p| p.text.contains("does not say")) {
-            let text = format!("`{name}` is no whole machine: {}", problem.text);
+        if let Some(problem) =
+            reader.problems.iter().find(|p| p.text.contains("the profile is missing"))
+        {
+            let text = format!("`{name}` is not a complete profile: {}", problem.text);
             return Err(Error::data(text));
         }
         if !reader.problems.is_empty() {
@@ -92,10 +94,10 @@ impl Constants {
         Ok(Constants { all, hardware: profile.hardware })
     }
 
-    /// Puts another value in place of a constant's.
+    /// Sets a constant's value and origin.
     ///
     /// # Panics
-    /// If a machine has no such constant, or not this value.
+    /// If there is no constant `name`, or if `value` is invalid for it.
     pub fn set(&mut self, name: &str, value: &str, origin: &str) {
         self.hardware.set(name, value).unwrap_or_else(|why| panic!("{name}: {why}"));
         let fields = Hardware::fields();
@@ -113,26 +115,27 @@ impl Constants {
         }
     }
 
-    /// The same machine with another time for each way over a link, in nanoseconds.
+    /// Returns a copy with `change` applied to each quantile of the one-way link latency, in
+    /// nanoseconds.
     pub fn with_links(&self, origin: &str, change: impl Fn(u64) -> u64) -> Constants {
         let mut other = self.clone();
         other.set("link_latency", &show_quantiles(&self.hardware.link_latency.map(change)), origin);
         other
     }
 
-    /// The same machine with another time for each sync, in nanoseconds.
+    /// Returns a copy with `change` applied to each quantile of the fsync latency, in nanoseconds.
     pub fn with_syncs(&self, origin: &str, change: impl Fn(u64) -> u64) -> Constants {
         let mut other = self.clone();
         other.set("disk_sync", &show_quantiles(&self.hardware.disk_sync.map(change)), origin);
         other
     }
 
-    /// A constant by its name.
+    /// Looks up a constant by name.
     pub fn get(&self, name: &str) -> Option<&Constant> {
         self.all.iter().find(|c| c.name == name)
     }
 
-    /// The file, with these lines of comment at its head.
+    /// Returns the text of the profile file, with `header` as a leading comment.
     pub fn text(&self, head: &str) -> String {
         let mut out: String = head.lines().map(|line| format!("# {line}\n")).collect();
         for Constant { name, value, about, origin, fitted_on } in &self.all {
@@ -163,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_the_same_machine() {
+    fn profile_round_trips_through_toml() {
         let first = read(SSD_LAN).unwrap();
         let again = read(&first.text("A copy.")).unwrap();
         assert_eq!(first.all, again.all);
@@ -171,16 +174,19 @@ mod tests {
     }
 
     #[test]
-    fn half_a_machine_is_refused() {
+    fn incomplete_profile_is_rejected() {
         let why = read("[cores]\nvalue = 4\nabout = \"a\"\norigin = \"b\"\nfitted_on = []\n");
-        assert!(why.unwrap_err().starts_with("`x.toml` is no whole machine: the profile does not"));
+        assert!(
+            why.unwrap_err()
+                .starts_with("`x.toml` is not a complete profile: the profile is missing")
+        );
         let why = read(&SSD_LAN.replace("[cores]", "[coers]")).unwrap_err();
-        assert!(why.contains("does not say `cores`"), "{why}");
+        assert!(why.contains("is missing `cores`"), "{why}");
     }
 
     proptest! {
         #[test]
-        fn any_origin_survives_the_file(origin in "\\PC{0,20}[\\x00-\\x7f]{0,9}") {
+        fn any_origin_round_trips_through_toml(origin in "\\PC{0,20}[\\x00-\\x7f]{0,9}") {
             let mut all = read(SSD_LAN).unwrap();
             all.set("cores", "3", &origin);
             let again = read(&all.text("")).unwrap();

@@ -1,4 +1,4 @@
-//! The latencies of a machine, and how they are printed.
+//! Reads and formats a profile's latencies.
 
 use std::time::Duration;
 
@@ -7,26 +7,26 @@ use kernel::profile::Hardware;
 
 use super::shape::{self, ALL, HALF, P99};
 
-/// A quantile of the round trip between two hosts.
+/// Returns the round-trip time between two hosts at quantile `p`, in parts per million.
 pub fn round_trip(machine: &Hardware, p: u32) -> Duration {
     Duration::from_nanos(shape::round_trip_ns(&machine.link_latency, p))
 }
 
-/// A quantile of a sync.
+/// Returns the fsync latency at quantile `p`, in parts per million.
 pub fn sync(machine: &Hardware, p: u32) -> Duration {
     Duration::from_nanos(machine.disk_sync.at_ppm(u64::from(p)))
 }
 
-/// What a machine is, in a few words.
+/// Summarises the round-trip time and the fsync latency in one line.
 pub fn about(machine: &Hardware) -> String {
     let told = |of: fn(&Hardware, u32) -> Duration| {
         let [p50, p99, worst] = [HALF, P99, ALL].map(|p| time(nanos(of(machine, p))));
-        format!("{p50} (p99 {p99}, worst {worst})")
+        format!("{p50} (p99 {p99}, max {worst})")
     };
-    format!("round trip {}, sync {}", told(round_trip), told(sync))
+    format!("round trip {}, fsync {}", told(round_trip), told(sync))
 }
 
-/// Nanoseconds as people say them, to three digits.
+/// Formats nanoseconds in a suitable unit, to three significant digits.
 pub fn time(ns: u64) -> String {
     let (number, unit) = match ns {
         0..1_000 => return format!("{ns} ns"),
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_three_digits() {
+    fn times_have_three_significant_digits() {
         let told = [999, 60_000, 1_234_000, 30_040_000, 123_456_789, 100_000_000, 2_000_000_000];
         let said = ["999 ns", "60 us", "1.23 ms", "30 ms", "123 ms", "100 ms", "2 s"];
         assert_eq!(told.map(time), said);

@@ -1,8 +1,9 @@
-//! The cluster and the load that somebody asks about: members, size of values, writes a second. A rate is
-//! made of clients that each write at a pace, one write after the other, and of so many that a usual write
-//! is answered before its client's next is due. They are as far from the members as those from each other.
+//! The cluster size and write load: members, value size and writes per second. The rate is produced
+//! by paced clients, each with one write in flight. There are enough clients that a typical write
+//! completes before its client's next one is due. The latency from clients to members is the same
+//! as between members.
 //!
-//! Left out: reads, and bursts.
+//! Not modelled: reads and bursts.
 
 use std::time::Duration;
 
@@ -14,47 +15,49 @@ use super::shape::{HALF, P99};
 use kernel::error::Error;
 use kernel::session::Session;
 
-/// The node whose code is run.
+/// The node that the generated scenarios run.
 pub const NODE: &str = "store";
-/// Each client is a host with links to all others.
+/// The number of clients is limited because each is a host, with links to all other hosts.
 const CLIENTS_MAX: u64 = 256;
-/// The longest value.
+/// The maximum size of a value, in bytes.
 pub const VALUE_MAX: u64 = 16_000_000;
 
 /// A cluster and the writes that it serves.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
-    /// Members of the cluster, 3 to 9.
+    /// The number of members, from 3 to 9.
     pub members: u64,
-    /// The size of a value that is written, up to 16MB.
+    /// The size of each written value, up to 16 MB.
     pub value: Size,
-    /// Writes of all clients together, 1/s to 100000/s.
+    /// The total writes per second, from 1 to 100,000.
     pub rate: u64,
 }
 
-/// Clients that make a rate.
+/// The number and pacing of the clients that produce a write rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Clients {
-    /// How many.
+    /// The number of clients.
     pub count: u64,
-    /// From one write of a client to its next, on average.
+    /// The mean interval between one client's writes.
     pub pace: Duration,
-    /// Writes a second; less than was asked for if there cannot be clients enough.
+    /// The total writes per second. It is lower than requested if that would need more than
+    /// `CLIENTS_MAX` clients.
     pub rate: u64,
 }
 
 impl Load {
-    /// In a few words.
+    /// A short description for the output.
     pub(crate) fn about(&self) -> String {
         format!("{} members, writes of {} at {}/s", self.members, show_size(self.value), self.rate)
     }
 
-    /// The clients for this machine.
+    /// Computes the clients that this load needs on the given hardware.
     pub(crate) fn clients(&self, machine: &Hardware) -> Clients {
         let moved = |bytes: u64, speed: u64| bytes as f64 / speed as f64;
         let transfer = moved(self.value.0 * self.members, machine.link_bandwidth.0)
             + moved(self.value.0, machine.disk_write_bandwidth.0);
-        // Two round trips, its own sync and the one before it; and half as much again.
+        // A write takes two round trips and two fsyncs (its own and the previous one). Add a 50%
+        // margin.
         let write =
             |p| 3.0 * ((round_trip(machine, p) + sync(machine, p)).as_secs_f64() + transfer);
         let rate = self.rate.min((CLIENTS_MAX as f64 / write(HALF)) as u64).max(1);
@@ -62,8 +65,8 @@ impl Load {
         Clients { count, pace: Duration::from_micros(count * 1_000_000 / rate), rate }
     }
 
-    /// The tables of a scenario for the cluster and for so many writes; keys of `[cluster.config]` may
-    /// follow.
+    /// Returns the scenario's TOML tables for this cluster and a total of `writes` writes. The text
+    /// ends in `[cluster.config]`, so the caller can append more of its keys.
     pub(crate) fn tables(&self, clients: Clients, writes: u64) -> String {
         let [soonest, pace, latest] = [3, 4, 5].map(|quarters| show(clients.pace * quarters / 4));
         let count = clients.count;
@@ -96,14 +99,17 @@ max_value = "{VALUE_MAX}B"
     }
 }
 
-/// Refuses a program of other nodes.
+/// Fails if this program's registry does not have the store node.
 pub fn has_node(session: &Session) -> Result<(), Error> {
-    let lacks =
-        || Error::usage(format!("this runs the node `{NODE}`, which this program does not have"));
+    let lacks = || {
+        Error::usage(format!(
+            "this command needs the node `{NODE}`, which this program does not include"
+        ))
+    };
     session.registry.node(NODE).map(drop).ok_or_else(lacks)
 }
 
-/// Parses a time from `least_ms` to `most_ms` milliseconds.
+/// Parses a duration, which must be between `min_ms` and `max_ms` milliseconds.
 pub fn parse_time_within(text: &str, least_ms: u64, most_ms: u64) -> Result<Duration, String> {
     let [least, most] = [least_ms, most_ms].map(Duration::from_millis);
     let allowed =

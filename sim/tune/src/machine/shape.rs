@@ -1,44 +1,50 @@
-//! From what somebody knows of a distribution to all of it: `2ms`, or `p50 2ms, p99 40ms`. What is missing
-//! follows the machine that is taken as a base.
+//! Completes a latency distribution from a few quantiles, such as `2ms` or `p50 2ms, p99 40ms`. The
+//! missing quantiles follow the shape of the base profile's distribution.
 //!
-//! Between two values that are given the others lie as far along as the base's do. Beyond them it depends on
-//! what varies. A disk that is slower is slower at whatever it does, so a sync's tail grows by the same
-//! *factor*. Distance adds delay and no jitter, so a link's tail keeps the same *amount*; a link that is
-//! faster than the base's has less. Where two values tell a link's jitter, the worst lies beyond the last as
-//! far as that lies beyond the first, for queues that were seen grow. Whole numbers throughout: a profile is
-//! the same on every machine.
+//! Between two given quantiles, the others keep the relative positions that they have in the base.
+//! Outside the given range, the rule depends on the device:
+//! - A slower disk is slower at everything, so fsync latencies are scaled by a constant *factor*.
+//! - Distance adds delay but no jitter, so link latencies are shifted by a constant *offset*. A
+//!   link that is faster than the base is scaled down instead.
+//!
+//! If two or more quantiles of a link are given, they show its jitter, and queues that were
+//! observed can grow further. So the maximum exceeds the last given value by at least as much as
+//! that value exceeds the first.
+//!
+//! All arithmetic is on integers, so the resulting profile is the same on every host.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use host::unit::{Quantiles, Ratio, nanos, parse_duration, parse_quantiles, parse_ratio, show};
 
-/// Where quantiles are told, in parts per million.
+/// The quantiles that a completed distribution always has, in parts per million.
 const TOLD: [u32; 6] = [0, 500_000, 900_000, 990_000, 999_000, 1_000_000];
-/// The median.
+/// The median, in parts per million.
 pub const HALF: u32 = 500_000;
-/// The 99th percentile.
+/// The 99th percentile, in parts per million.
 pub const P99: u32 = 990_000;
-/// The 99.9th percentile.
+/// The 99.9th percentile, in parts per million.
 pub const P999: u32 = 999_000;
-/// The worst.
+/// The maximum, in parts per million.
 pub const ALL: u32 = 1_000_000;
 
-/// How what lies beyond the values that are known follows from them.
+/// How quantiles outside the known range are extrapolated from the base distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tail {
-    /// As many times longer as in the base: syncs.
+    /// Keep the base's ratios between quantiles. Used for fsyncs.
     Factor,
-    /// As much longer as in the base: links.
+    /// Keep the base's differences between quantiles. Used for links.
     Amount,
 }
 
-/// Some quantiles of a distribution: parts per million, and nanoseconds. They rise.
+/// The known quantiles of a distribution, as a map from parts per million to nanoseconds. The
+/// values never decrease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Known(BTreeMap<u32, u64>);
 
 impl Known {
-    /// Takes `2ms`, `1ms..3ms`, `p50 2ms, p99 40ms`.
+    /// Parses a median (`2ms`), a uniform range (`1ms..3ms`) or percentiles (`p50 2ms, p99 40ms`).
     pub fn parse(text: &str, (least, most): (Duration, Duration)) -> Result<Known, String> {
         let mut known = BTreeMap::new();
         let bounded = |text: &str| match parse_duration(text)? {
@@ -61,27 +67,31 @@ impl Known {
             let rest = part.strip_prefix(['p', 'P']).unwrap_or_default();
             let Some((p, value)) = rest.split_once([' ', '=', ':']) else {
                 return Err(format!(
-                    "`{part}` is no quantile; write \"p99 40ms\", or p100 for the worst"
+                    "`{part}` is not a percentile; write it like \"p99 40ms\", and use p100 for \
+                     the maximum"
                 ));
             };
             let Ratio(ppm) = parse_ratio(&format!("{p}%"))?;
             let ns = bounded(value)?;
             if known.last_key_value().is_some_and(|(p, v)| *p >= ppm || *v > ns) {
-                return Err(format!("quantiles must rise; `{part}` does not"));
+                return Err(format!(
+                    "percentiles and their values must increase, but `{part}` does not"
+                ));
             }
             known.insert(ppm, ns);
         }
         Ok(Known(known))
     }
 
-    /// Of these quantiles in any order; one that is less than one before it counts as that one.
+    /// Collects quantiles in any order. A value that is below that of a lower quantile is raised to
+    /// match it.
     ///
     /// # Panics
-    /// If there is none.
+    /// If `points` is empty.
     pub fn of(points: impl IntoIterator<Item = (u32, u64)>) -> Known {
         let mut all: BTreeMap<u32, u64> = points.into_iter().collect();
         let mut most: u64 = 0;
-        assert!(!all.is_empty(), "something is known");
+        assert!(!all.is_empty(), "at least one quantile is known");
         for ns in all.values_mut() {
             most = most.max(*ns);
             *ns = most;
@@ -89,8 +99,9 @@ impl Known {
         Known(all)
     }
 
-    /// If nothing is known below that quantile, and what is known first is worse than in the base: the same
-    /// with the base's quantiles before it.
+    /// Fills in the lower quantiles from `base`, if only a longer tail is known: the first known
+    /// quantile must be at or above `from`, and its value at least the base's. Otherwise returns
+    /// `self` unchanged.
     pub fn on_top_of(self, from: u32, base: impl Fn(u32) -> u64) -> Known {
         let ((first, ns), _) = self.ends();
         if first < from || ns < base(first) {
@@ -99,15 +110,17 @@ impl Known {
         Known::of(TOLD.into_iter().filter(|p| *p < first).map(|p| (p, base(p))).chain(self.0))
     }
 
-    /// The same round trips with a median, which follows from the base's ways if it is not known.
+    /// Adds a median to these round-trip times if they have none. It is derived from the base's
+    /// one-way latency.
     pub fn with_median(mut self, way: &Quantiles) -> Known {
         let median = self.completed(&way.map(|ns| 2 * ns), Tail::Amount).at_ppm(u64::from(HALF));
         self.0.insert(HALF, median);
         self
     }
 
-    /// One way of a round trip whose median is known. Up to the median that is half. A round trip that takes
-    /// longer was held up on one of its ways: so a way has all of that delay, and half as often.
+    /// Converts round-trip times, which must include the median, to one-way latencies. Values up to
+    /// the median are halved. A slower round trip is assumed to be delayed in only one direction,
+    /// so a one-way trip gets all of the extra delay, half as often.
     pub fn one_way(&self) -> Known {
         let half = self.0[&HALF] / 2;
         Known::of(
@@ -117,7 +130,7 @@ impl Known {
         )
     }
 
-    /// All of the distribution.
+    /// Returns the full distribution, with the missing quantiles derived from `base`.
     pub fn completed(&self, base: &Quantiles, tail: Tail) -> Quantiles {
         let mut all = self.0.clone();
         if tail == Tail::Amount && self.0.len() > 1 && !all.contains_key(&ALL) {
@@ -132,14 +145,14 @@ impl Known {
         Known(all).whole()
     }
 
-    /// The distribution, of which the least and the worst are known.
+    /// Converts to a distribution. The minimum (p0) and the maximum (p100) must be known.
     pub fn whole(&self) -> Quantiles {
         let points = self.0.iter().map(|(p, ns)| {
             let p = host::unit::show_ratio(Ratio(*p));
             format!("p{} {}", p.trim_end_matches('%'), show(Duration::from_nanos(*ns)))
         });
         let text = points.collect::<Vec<_>>().join(", ");
-        parse_quantiles(&text).expect("they rise from p0 to p100")
+        parse_quantiles(&text).expect("the quantiles increase from p0 to p100")
     }
 
     fn ends(&self) -> ((u32, u64), (u32, u64)) {
@@ -149,7 +162,7 @@ impl Known {
         (first.map(pair).expect("never empty"), last.map(pair).expect("never empty"))
     }
 
-    /// A quantile that is not known.
+    /// Estimates an unknown quantile by interpolation or extrapolation.
     fn at(&self, p: u32, base: &Quantiles, tail: Tail) -> u64 {
         let below = self.0.range(..p).next_back().map(|(p, ns)| (*p, *ns));
         let above = self.0.range(p..).next().map(|(p, ns)| (*p, *ns));
@@ -168,13 +181,14 @@ impl Known {
     }
 }
 
-/// A quantile of the round trip over two such ways, in nanoseconds: the reverse of [`Known::one_way`].
+/// Returns the round-trip time in nanoseconds at quantile `p`, given the one-way latency. The
+/// inverse of [`Known::one_way`].
 pub fn round_trip_ns(way: &Quantiles, p: u32) -> u64 {
     let at = |p: u32| way.at_ppm(u64::from(p));
     if p > HALF { at(HALF) + at(p.midpoint(ALL)) } else { 2 * at(p) }
 }
 
-/// A quantile on the far side of the nearest that is known.
+/// Extrapolates quantile `p` from the nearest known quantile and its value.
 fn beyond(base: &Quantiles, (near, ns): (u32, u64), p: u32, tail: Tail) -> u64 {
     let there = base.at_ppm(u64::from(p));
     let here = base.at_ppm(u64::from(near));
@@ -207,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn distance_adds_delay_and_no_jitter() {
+    fn distance_adds_delay_but_no_jitter() {
         let far = "p0 14970us, p50 15ms, p90 15040us, p99 15190us, p99.9 15940us, p100 19940us";
         assert_eq!(all("15ms", Tail::Amount), far);
         let near = "p0 15us, p50 30us, p90 50us, p99 125us, p99.9 500us, p100 2500us";
@@ -221,8 +235,8 @@ mod tests {
     }
 
     #[test]
-    fn jitter_that_was_seen_goes_on() {
-        // The worst is as far beyond p99 as that is beyond the median.
+    fn given_jitter_extends_to_the_maximum() {
+        // The maximum is as far above p99 as p99 is above the median.
         let text = all("p50 5ms, p99 20ms", Tail::Amount);
         assert!(text.starts_with("p0 4970us, p50 5ms, p90 8157894ns, p99 20ms"), "{text}");
         assert!(text.ends_with("p100 35ms"), "{text}");
@@ -230,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn two_ways_that_are_drawn_make_the_round_trip_that_was_given() {
+    fn two_one_way_samples_add_up_to_the_given_round_trip() {
         let known = Known::parse("p50 10ms, p99 40ms", ANY).unwrap();
         let way = known.one_way().completed(&base(), Tail::Amount);
         assert_eq!([HALF, P99].map(|p| round_trip_ns(&way, p)), [10_000_000, 40_000_000]);
@@ -244,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_trip_without_a_median_keeps_what_was_given() {
+    fn round_trip_without_a_median_keeps_the_given_quantiles() {
         let ms = |text, p| {
             let trip = Known::parse(text, ANY).unwrap().with_median(&base());
             round_trip_ns(&trip.one_way().completed(&base(), Tail::Amount), p) / 1_000_000
@@ -254,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn people_write_quantiles_in_several_ways() {
+    fn percentiles_can_be_written_in_several_forms() {
         let meant = Known::parse("p50 2ms, p99 40ms", ANY).unwrap();
         for text in ["p50=2ms,p99=40ms", "p50: 2 ms; p99: 40 ms", "P50 2ms, P99 40ms,"] {
             assert_eq!(Known::parse(text, ANY), Ok(meant.clone()), "{text}");
@@ -263,18 +277,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_what_is_right() {
+    fn parse_errors_show_the_expected_form() {
         let why = |text| Known::parse(text, ANY).unwrap_err();
         assert!(why("30").contains("write \"30ms\""), "{}", why("30"));
         assert!(why("2min").contains("allowed: 1ns to 60s"), "{}", why("2min"));
-        assert!(why("p99 1ms, p50 2ms").contains("must rise"));
+        assert!(why("p99 1ms, p50 2ms").contains("must increase"));
         assert!(why("p99").contains("\"p99 40ms\""));
         assert!(why("").contains("is not a quantity"));
     }
 
     proptest! {
         #[test]
-        fn whatever_is_known_the_whole_rises(
+        fn completed_distribution_keeps_the_known_quantiles(
             known in proptest::collection::btree_map(0u32..=ALL, 1u64..60_000_000_000, 1..5),
             links in any::<bool>(),
         ) {
@@ -289,7 +303,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(text in "[p0-9 .,=msu]{0,30}") {
+        fn no_input_panics(text in "[p0-9 .,=msu]{0,30}") {
             if let Ok(known) = Known::parse(&text, ANY) {
                 known.completed(&base(), Tail::Amount);
             }

@@ -1,4 +1,4 @@
-//! A machine as the user describes it.
+//! The user's description of their hardware: `--profile`, `--rtt` and `--fsync`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,63 +13,65 @@ use super::constants::Constants;
 use super::latency::{about, round_trip, sync};
 use super::shape::{ALL, HALF, Known, Tail};
 
-/// The default profile.
 const USUAL: &str = "ssd_lan";
-/// The range of a round trip or an fsync.
+/// The allowed range for a round-trip time or an fsync latency.
 const ALLOWED: (Duration, Duration) = (Duration::from_micros(1), Duration::from_secs(60));
 
-/// A profile, and latencies that replace its own.
+/// A base profile, and optional overrides for its latencies.
 #[derive(Clone, Debug, Default)]
 pub struct MachineSpec {
     /// A profile's name or path.
     pub profile: Option<String>,
-    /// The round trip between two members: `30ms`, or `p50 10ms, p99 40ms`.
+    /// The round-trip time between two members, such as `30ms` or `p50 10ms, p99 40ms`.
     pub rtt: Option<String>,
     /// The latency of an fsync, in the same form.
     pub fsync: Option<String>,
 }
 
 impl MachineSpec {
-    /// The profile that everything else is taken from.
+    /// The name or path of the base profile.
     pub(crate) fn name(&self) -> &str {
         self.profile.as_deref().unwrap_or(USUAL)
     }
 
-    /// Whether anything was said.
+    /// Whether any of the three options was given.
     pub fn is_given(&self) -> bool {
         self.profile.is_some() || self.rtt.is_some() || self.fsync.is_some()
     }
 
-    /// A sentence on tails that nobody has measured or given, if there are any.
+    /// Returns a note for the user if a given latency has no maximum, so that its tail is
+    /// estimated.
     pub(crate) fn guessed(&self) -> Option<String> {
         let open = |text: &String| !text.to_lowercase().contains("p100") && !text.contains("..");
         let name = self.name();
         self.rtt.iter().chain(&self.fsync).any(open).then(|| {
             format!(
-                "Percentiles that you did not give are guessed from {name}. `p100 TIME` gives the \
-                 worst of a few thousand; what is rarer is for `tune --survive`."
+                "Percentiles that you did not give are estimated from {name}. Add `p100 TIME` to \
+                 set the maximum of a few thousand samples. For rarer stalls, use `tune \
+                 --survive`."
             )
         })
     }
 
-    /// The machine in one line.
+    /// Describes the latencies and their source in one line.
     pub(crate) fn about(&self, machine: &Hardware) -> String {
         let is_changed = self.rtt.is_some() || self.fsync.is_some();
         let source = if is_changed { "as given" } else { self.name() };
         format!("{source}: {}", about(machine))
     }
 
-    /// The profile that was named, with what was given in place of its own.
+    /// Loads the base profile and applies the overrides.
     pub(crate) fn constants(&self, session: &Session) -> Result<Constants, Error> {
         let mut constants = Constants::load(session, self.name())?;
         for (name, value, flag) in self.given(&constants.hardware)? {
-            let origin = format!("Given as {flag}; the rest of it follows {}.", self.name());
+            let origin =
+                format!("Given as {flag}; the other percentiles are derived from {}.", self.name());
             constants.set(name, &value, &origin);
         }
         Ok(constants)
     }
 
-    /// The settings that move a scenario to this machine.
+    /// Returns the overrides, as for `--set`, that make `scenario` run on this hardware.
     pub fn settings(
         &self,
         session: &Session,
@@ -84,7 +86,7 @@ impl MachineSpec {
             let profile = self.name();
             let free = free.join(", ");
             session.note(&format!(
-                "warning: {profile} has no price for {free}: that work takes no time\n"
+                "warning: {profile} has no CPU cost for {free}, so that work takes no time\n"
             ));
         }
         let given = self.given(&other.profile.hardware)?.into_iter();
@@ -92,7 +94,8 @@ impl MachineSpec {
         Ok(sets)
     }
 
-    /// What was given in place of such a machine's constants: name, value, and the flag as it was typed.
+    /// Returns the constants of `base` that `--rtt` and `--fsync` override, each as its name, its
+    /// new value and the flag as it was typed.
     fn given(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Error> {
         let mut given = Vec::new();
         if let Some(text) = &self.rtt {
@@ -109,8 +112,9 @@ impl MachineSpec {
         Ok(given)
     }
 
-    /// What a flag says. A longer tail alone leaves the rest of a machine that was named as it is, and the
-    /// worst alone says nothing of the rest of any.
+    /// Parses the value of a latency flag. If it gives only a longer tail, the lower percentiles
+    /// keep their values from `base`. This applies to any percentile above the median if
+    /// `--profile` was given, and otherwise only to `p100`.
     fn known(
         &self,
         flag: &str,
@@ -124,7 +128,7 @@ impl MachineSpec {
     }
 }
 
-/// The kinds of work that take time on a scenario's machine.
+/// Returns the kinds of work that have a CPU cost in the scenario's profile.
 fn priced(scenario: &Scenario) -> BTreeSet<&str> {
     scenario.profile.constants.iter().filter_map(|constant| constant.price_of()).collect()
 }
@@ -137,7 +141,7 @@ mod tests {
     use crate::machine::shape::P99;
 
     #[test]
-    fn a_longer_tail_leaves_the_rest_of_a_machine_alone() {
+    fn longer_tail_leaves_the_lower_percentiles_unchanged() {
         let mut base = Hardware::default();
         base.set("disk_sync", "p0 1ms, p50 2ms, p99 8ms, p100 30ms").unwrap();
         base.set("link_latency", "p0 19ms, p50 20ms, p100 22ms").unwrap();
@@ -153,7 +157,15 @@ mod tests {
         };
         assert_eq!(ms(None, "p100 1s"), [[2, 8], [40, 41]]);
         assert_eq!(ms(Some("mine.toml"), "p99 80ms"), [[2, 80], [40, 80]]);
-        assert_eq!(ms(None, "p99 80ms")[0], [20, 80], "nothing else is known of that disk");
-        assert_eq!(ms(Some("mine.toml"), "p99 4ms")[0], [1, 4], "a quicker one");
+        assert_eq!(
+            ms(None, "p99 80ms")[0],
+            [20, 80],
+            "without a profile, the whole distribution is scaled"
+        );
+        assert_eq!(
+            ms(Some("mine.toml"), "p99 4ms")[0],
+            [1, 4],
+            "a faster disk is scaled even with a profile"
+        );
     }
 }

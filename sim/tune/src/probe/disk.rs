@@ -1,9 +1,10 @@
-//! A disk as a log uses it: appends that are synced one by one, and long writes and reads. All of it happens
-//! in a folder of its own, which goes at the end, after an error and after a signal; one that `kill -9` has
-//! left is removed by the next who measures there.
+//! Measures a disk the way a log uses it: appends with an fsync after each, and long sequential
+//! writes and reads. All files are in a scratch directory, which is removed at the end, after an
+//! error and after a signal. A directory left behind by `kill -9` is removed by the next probe in
+//! the same place.
 //!
-//! Left out: the cache of a device or a hypervisor, which no bounded probe gets past: bandwidths are those of
-//! a burst.
+//! Bandwidths are those of a burst, because a probe of bounded size cannot exhaust the cache of a
+//! device or hypervisor.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -20,33 +21,35 @@ use kernel::error::Error;
 use report::interrupt::Interrupt;
 use report::terminal::err;
 
-/// How such folders begin.
+/// The prefix of a scratch directory's name. The pid follows.
 const PREFIX: &str = ".wavetank-measures-";
-/// What is written at a time, and after how many of those it is synced.
+/// The bandwidth test writes `BLOCK` bytes at a time, and fsyncs after every `BLOCKS_PER_FSYNC`
+/// blocks.
 const BLOCK: u64 = 1 << 20;
 const BLOCKS_A_SYNC: u64 = 16;
-/// Types of tmpfs and ramfs, by statfs(2).
+/// The `f_type` of tmpfs and ramfs; see statfs(2).
 const IN_MEMORY: [i64; 2] = [0x0102_1994, 0x8584_58f6];
 
-/// A folder that goes with this value.
+/// A scratch directory that is removed on drop.
 pub struct Scratch {
-    /// Where it is.
+    /// The path of the scratch directory.
     pub path: PathBuf,
-    /// The folder that was named.
+    /// The directory that the user named, which contains the scratch directory.
     pub within: PathBuf,
-    /// Tells others that it is in use.
+    /// A lock that keeps other probes from removing the directory.
     _lock: File,
 }
 
 impl Scratch {
-    /// A new one in a folder that has room for so much, which these flags would make less.
+    /// Creates a scratch directory in `dir`, and removes stale ones. Fails if fewer than `bytes`
+    /// are free; the error suggests lowering `flags`.
     pub fn within(dir: &Path, bytes: Size, flags: &str) -> Result<Scratch, Error> {
         let failed = |why: io::Error| Error::io(dir, &why);
         for entry in fs::read_dir(dir).map_err(failed)?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             let ended =
                 |id: u32| id == std::process::id() || !Path::new(&format!("/proc/{id}")).exists();
-            // The lock speaks for processes that cannot be seen from here.
+            // The lock protects the directories of processes that are not visible in this `/proc`.
             if name.strip_prefix(PREFIX).and_then(|id| id.parse().ok()).is_some_and(ended)
                 && File::open(entry.path()).is_ok_and(|left| left.try_lock().is_ok())
             {
@@ -60,16 +63,16 @@ impl Scratch {
         let space = statvfs(dir).map_err(|why| failed(why.into()))?;
         let free = space.f_bavail.saturating_mul(space.f_frsize);
         if free < bytes.0 {
-            let [free, wanted] = [free, bytes.0].map(|bytes| bytes as f64 / 1e6);
+            let [free, wanted] = [free, bytes.0].map(host::human::bytes);
             let why = format!(
-                "no room: {free:.1} MB are free, and up to {wanted:.1} MB would be written; lower {flags}"
+                "not enough space: {free} free, but up to {wanted} would be written; lower {flags}"
             );
             return Err(failed(io::Error::other(why)));
         }
         Ok(scratch)
     }
 
-    /// Whether it is on no disk at all.
+    /// Whether the directory is on tmpfs or ramfs.
     pub fn is_in_memory(&self) -> bool {
         statfs(&self.path).is_ok_and(|system| IN_MEMORY.contains(&system.f_type))
     }
@@ -90,20 +93,22 @@ fn scratch_path(dir: &Path) -> PathBuf {
 pub fn remove_scratch_on(interrupt: &Interrupt, dir: &Path) {
     let path = scratch_path(dir);
     interrupt.last_words(move || {
-        err("interrupted; what was under way did not end in time, and nothing of it is kept\n");
+        err("interrupted; the operation in progress did not stop in time, so its results are \
+             lost\n");
         let _ = fs::remove_dir_all(path);
         std::process::exit(exit::INTERRUPTED);
     });
 }
 
-/// Bytes that nothing on their way can compress.
+/// Returns `bytes` bytes of incompressible data.
 pub fn noise(bytes: u64) -> Vec<u8> {
     let mut all = vec![0; bytes as usize];
     Rng::from_key([1; 32]).fill(&mut all);
     all
 }
 
-/// So many bytes since then, as a speed that a profile may have.
+/// Returns the rate of transferring `bytes` since `since`, rounded and clamped to the range that a
+/// profile allows.
 pub fn speed(bytes: u64, since: Instant) -> Rate {
     Rate(
         rounded((bytes as f64 / since.elapsed().as_secs_f64()) as u64)
@@ -111,16 +116,16 @@ pub fn speed(bytes: u64, since: Instant) -> Rate {
     )
 }
 
-/// A file that is appended to.
+/// A log file, and the record that each write appends to it.
 pub struct Log(host::File, Chunks);
 
 impl Log {
-    /// An empty one, for records of this size.
+    /// Creates an empty log for records of the given size.
     pub async fn open(host: &Host, record: Size) -> io::Result<Log> {
         Ok(Log(host.disk().open("log", OpenMode::Fresh).await?, noise(record.0).into()))
     }
 
-    /// Nanoseconds that one more record takes to be appended, and then to be synced.
+    /// Appends one record and fsyncs it. Returns the nanoseconds that each of the two steps took.
     pub async fn write(&self) -> io::Result<[u64; 2]> {
         let begun = Instant::now();
         self.0.append(Class("probe"), self.1.clone()).await?;
@@ -130,8 +135,8 @@ impl Log {
     }
 }
 
-/// Speeds of writing at most so many bytes to the device within about this time, and of reading them; none
-/// as soon as they are no longer `wanted`.
+/// Measures the `[write, read]` bandwidth. Writes at most `bytes`, for about `time` at most, then
+/// reads them back. Returns `None` as soon as `keep_going` returns false.
 pub fn bandwidths(
     dir: &Path,
     bytes: u64,

@@ -27,7 +27,7 @@ pub struct Job {
     pub write: Writes,
 }
 
-/// Options as they were typed.
+/// The options of a job, as they were given to fio.
 #[derive(Default, Deserialize)]
 pub struct Options {
     pub rw: Option<String>,
@@ -37,7 +37,7 @@ pub struct Options {
     pub sync_file_range: Option<String>,
 }
 
-/// A job's fsyncs.
+/// A job's fsync statistics.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Syncs {
@@ -52,11 +52,11 @@ pub struct Latencies {
     pub max: u64,
     #[serde(rename = "N")]
     pub count: Option<u64>,
-    /// By percentile, such as `99.000000`.
+    /// The latencies by percentile, with keys such as `99.000000`.
     pub percentile: Option<BTreeMap<String, f64>>,
 }
 
-/// A job's writes.
+/// A job's write statistics.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Writes {
@@ -64,7 +64,7 @@ pub struct Writes {
 }
 
 impl Report {
-    /// The options in force for a job: its own, or else the global ones.
+    /// Returns the options in effect for a job: its own, or else the global ones.
     pub fn options(&self, job: &Job) -> Options {
         let own = &job.options;
         let global = &self.global_options;
@@ -88,8 +88,9 @@ impl Job {
     }
 }
 
-/// The last report in fio's output, or one without jobs if there is none. With `--status-interval` fio prints several,
-/// each cumulative. Notes, and with `normal,json` the text reports, appear between them.
+/// Returns the last report in fio's output, or an empty report if there is none. With
+/// `--status-interval`, fio prints several cumulative reports. Notes may appear between them, as do
+/// text reports with `normal,json`.
 pub fn last_report(text: &str) -> Result<Report, String> {
     // fio repeats keys, which a `Value` accepts and a derived `Deserialize` does not.
     let mut last = Value::Null;
@@ -104,9 +105,9 @@ pub fn last_report(text: &str) -> Result<Report, String> {
                 values.byte_offset()
             }
             Some(Err(why)) if why.is_eof() => {
-                return Err("the output of fio is cut short".to_string());
+                return Err("fio's output is truncated".to_string());
             }
-            // The next report begins on a line of its own.
+            // Not JSON: skip to the next line that starts with `{`.
             _ => rest[start..].find("\n{").unwrap_or(rest.len() - start),
         };
         rest = &rest[start + length..];

@@ -1,8 +1,10 @@
-//! What other tools have measured: syncs by `fio --output-format=json`, which has their percentiles from
-//! version 3.5 on, and round trips by `ping` of Linux, BusyBox, the BSDs or Windows, in English. Of several
-//! jobs the slowest counts.
+//! Imports measurements from other tools. Fsync latencies come from `fio --output-format=json`,
+//! which reports their percentiles since version 3.5. If there are several jobs, the slowest is
+//! used. Round-trip times come from the English output of `ping` on Linux, BusyBox, the BSDs or
+//! Windows.
 //!
-//! Left out: fio's bandwidths, which are those of the job and not of the disk when it syncs each write.
+//! fio's bandwidths are ignored: with an fsync after each write, they describe the job rather than
+//! the disk.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -16,16 +18,16 @@ use super::samples::{Samples, rounded};
 use crate::machine::constants::Constants;
 use crate::machine::shape::{ALL, HALF, Known, Tail};
 use kernel::error::Error;
-use report::text::grouped;
 
-/// A week of `ping` fits.
+/// The maximum size of an input file, enough for a week of `ping` output.
 const BYTES_MAX: u64 = 64_000_000;
-/// No sync and no round trip takes an hour.
+/// The longest plausible fsync or round trip: one hour.
 const NS_MAX: f64 = 3.6e12;
 const JOB: &str = "fio --name=log --directory=DIR --rw=write --bs=2300 --size=22m --fdatasync=1 \
                    --output-format=json";
 
-/// Takes the syncs of a file into a profile, and says how much that rests on.
+/// Sets the profile's fsync latency from a file of fio output. Returns the constant's origin, which
+/// includes the number of samples.
 pub fn take_fio(path: &Path, constants: &mut Constants) -> Result<String, Error> {
     let (syncs, told) = read(path, fio)?;
     let all = syncs.completed(&constants.hardware.disk_sync, Tail::Factor);
@@ -34,7 +36,7 @@ pub fn take_fio(path: &Path, constants: &mut Constants) -> Result<String, Error>
     Ok(origin)
 }
 
-/// The same for round trips.
+/// Sets the profile's link latency from a file of ping output. Returns the constant's origin.
 pub fn take_ping(path: &Path, constants: &mut Constants) -> Result<String, Error> {
     let (trips, told) = read(path, ping)?;
     let all = trips.one_way().completed(&constants.hardware.link_latency, Tail::Amount);
@@ -43,7 +45,7 @@ pub fn take_ping(path: &Path, constants: &mut Constants) -> Result<String, Error
     Ok(origin)
 }
 
-/// A distribution and what it rests on, or why there is none.
+/// A distribution with a description of its samples, or an error message.
 type Found = Result<(Known, String), String>;
 
 fn read(path: &Path, parse: fn(&str) -> Found) -> Result<(Known, String), Error> {
@@ -52,7 +54,7 @@ fn read(path: &Path, parse: fn(&str) -> Found) -> Result<(Known, String), Error>
     let length = file.and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
     let found = match length.map_err(|why| Error::input(path, &why))? as u64 {
         0..=BYTES_MAX => parse(&String::from_utf8_lossy(&bytes)),
-        _ => Err("too large; a file may have 64 MB".to_string()),
+        _ => Err("the file is larger than the limit of 64 MB".to_string()),
     };
     found.map_err(|why| Error::data(format!("{}: {why}", path.display())))
 }
@@ -62,45 +64,46 @@ fn nanoseconds(number: f64) -> Option<u64> {
 }
 
 fn counted(count: u64, what: &str) -> String {
-    let few = if count < 1_000 { ", too few for a tail, which takes thousands" } else { "" };
-    format!("{} {what}{few}", grouped(count))
+    let few =
+        if count < 1_000 { ", too few to estimate the tail (it needs thousands)" } else { "" };
+    format!("{}{few}", host::human::counted(count, what))
 }
 
 fn fio(text: &str) -> Found {
     let report = last_report(text)?;
     let Some(first) = report.jobs.first() else {
-        return Err(format!("this is not what fio prints as JSON; run: {JOB}"));
+        return Err(format!("this is not fio's JSON output; run: {JOB}"));
     };
     if let Some(job) = report.jobs.iter().find(|job| job.error > 0) {
-        return Err(format!("job {} ended with error {}", job.name(), job.error));
+        return Err(format!("job {} failed with error {}", job.name(), job.error));
     }
     let timed = report.jobs.iter().filter(|job| job.sync.lat_ns.max > 0);
     let Some(job) = timed.max_by_key(|job| job.sync.lat_ns.max) else {
         let options = report.options(first);
         let kind = options.rw.as_deref().unwrap_or("read");
-        return Err(format!("job {} (rw={kind}) has timed no syncs; run: {JOB}", first.name()));
+        return Err(format!("job {} (rw={kind}) measured no fsyncs; run: {JOB}", first.name()));
     };
     let name = job.name();
     let options = report.options(job);
     if options.sync_file_range.is_some() {
         return Err(format!(
-            "job {name} times sync_file_range, which flushes neither metadata nor the disk's cache and so is \
-             no fsync; run: {JOB}"
+            "job {name} measures sync_file_range, which flushes neither metadata nor the disk's \
+             cache, so it cannot replace fsync; run: {JOB}"
         ));
     }
     let mut intervals = options.fsync.iter().chain(&options.fdatasync);
     if let Some(writes) = intervals.find(|n| !["0", "1"].contains(&n.as_str())) {
         return Err(format!(
-            "job {name} syncs after {writes} writes, a log after each; run: {JOB}"
+            "job {name} fsyncs after {writes} writes, but a log fsyncs after each one; run: {JOB}"
         ));
     }
     let syncs = &job.sync.lat_ns;
     let (Some(least), Some(most), Some(percentiles)) =
         (syncs.min.and_then(nanoseconds), nanoseconds(syncs.max as f64), &syncs.percentile)
     else {
-        return Err(format!("job {name} has no percentiles of its syncs; run: {JOB}"));
+        return Err(format!("job {name} has no fsync percentiles; run: {JOB}"));
     };
-    // A percentile is the middle of a bucket, and may lie beyond the worst.
+    // fio reports a percentile as the middle of a histogram bucket, which may exceed the maximum.
     let point = |(p, ns): (&String, &f64)| {
         let p = p.parse::<f64>().ok().filter(|p| (0.0..=100.0).contains(p))?;
         Some(((p * 1e4).round() as u32, nanoseconds(*ns)?.min(most)))
@@ -108,24 +111,24 @@ fn fio(text: &str) -> Found {
     let known = Known::of(percentiles.iter().filter_map(point).chain([(0, least), (ALL, most)]));
     let count = syncs.count.unwrap_or(job.write.total_ios);
     let block_size = options.bs.as_deref().unwrap_or("4k");
-    Ok((known, counted(count, &format!("syncs of job {name}, bs={block_size}"))))
+    Ok((known, counted(count, &format!("fsyncs of job {name}, bs={block_size}"))))
 }
 
-/// The milliseconds with which a text begins.
+/// Parses the number of milliseconds at the start of `text`, and returns it in nanoseconds.
 fn millis(text: &str) -> Option<u64> {
     let number =
         text.trim_start().split(|c: char| !(c.is_ascii_digit() || c == '.' || c == ',')).next()?;
     nanoseconds(number.replace(',', ".").parse::<f64>().ok()? * 1e6)
 }
 
-/// The round trip of a line that tells of a reply.
+/// Returns the round-trip time in nanoseconds if `line` reports a reply.
 fn reply(line: &str) -> Option<u64> {
     let replies = (line.contains("ttl=") || line.contains("from ")) && !line.contains("dup!");
     millis(line.split_once(" time=").or(line.split_once(" time<")).filter(|_| replies)?.1)
 }
 
-/// The percentage of numbers that are missing between the first reply and the last. They have 16 bits, and
-/// begin anew below each heading.
+/// Returns the percentage of sequence numbers that are missing between the first reply and the
+/// last. The numbers have 16 bits, and restart after each `PING` header.
 fn gaps(text: &str) -> Option<f64> {
     let number = |line: &str| {
         reply(line).and(line.split_once("seq=")?.1.split(' ').next()?.parse::<u16>().ok())
@@ -150,7 +153,8 @@ fn ping(text: &str) -> Found {
     let trips: Vec<u64> = text.lines().filter_map(reply).collect();
     let share = text.split_once("% packet loss").or(text.split_once("% loss"));
     let share = share.and_then(|(before, _)| before.rsplit([' ', '(']).next()?.parse::<f64>().ok());
-    // A ping that was killed prints no summary, and some round theirs down. Faults take parts per million.
+    // A killed ping prints no summary, and some versions round the loss down, so also count the
+    // gaps. Round to parts per million, which is the precision of a fault's parameters.
     let share = share
         .into_iter()
         .chain(gaps(&text))
@@ -158,7 +162,10 @@ fn ping(text: &str) -> Found {
         .map(|share| (share * 1e4).round() / 1e4);
     let lost = share.filter(|share| *share > 0.0).map_or(String::new(), |share| {
         let flag = format!("--survive 'link_lossy 10s loss={share}%'");
-        format!("; {share} % were lost, which no profile has: give `tune` {flag}")
+        format!(
+            "; {share}% were lost; a profile does not include packet loss, so run `tune` with \
+             {flag}"
+        )
     });
     if let Some(samples) = Samples::of(&trips) {
         return Ok((samples.less(0), counted(samples.count(), "round trips") + &lost));
@@ -169,11 +176,11 @@ fn ping(text: &str) -> Found {
     });
     match three.as_deref() {
         Some(&[least, mean, most]) => {
-            let told = format!("its summary alone, with the mean for the median{lost}");
+            let told = format!("only the summary line, with the mean used as the median{lost}");
             Ok((Known::of([(0, least), (HALF, mean), (ALL, most)]), told))
         }
-        _ if share == Some(100.0) => Err("no ping was answered".to_string()),
-        _ => Err("no round trip in it; run: LC_ALL=C ping -c 1000 -i 0.2 HOST".to_string()),
+        _ if share == Some(100.0) => Err("no ping received a reply".to_string()),
+        _ => Err("no round-trip times found; run: LC_ALL=C ping -c 1000 -i 0.2 HOST".to_string()),
     }
 }
 
@@ -189,7 +196,7 @@ mod tests {
         known.completed(&parse_quantiles("1ms..2ms").unwrap(), Tail::Factor)
     }
 
-    /// Least, median and worst in microseconds.
+    /// Returns the minimum, median and maximum in microseconds.
     fn micros(found: Found) -> [u64; 3] {
         let all = whole(&found.unwrap().0);
         [0, 500_000, 1_000_000].map(|p| all.at_ppm(p) / 1_000)
@@ -202,50 +209,50 @@ mod tests {
     }
 
     #[test]
-    fn the_slowest_job_that_syncs_counts() {
+    fn slowest_job_with_fsyncs_is_used() {
         let jobs = [job(0, 0, 0), job(100_000, 2_000_000, 8_000_000), job(1, 2, 3)];
         let text = format!("note: queue depth is capped\n{}\ndone", json!({"jobs": jobs}));
         assert_eq!(micros(fio(&text)), [100, 2_000, 8_000]);
-        assert!(fio(&text[..90]).unwrap_err().contains("cut short"));
+        assert!(fio(&text[..90]).unwrap_err().contains("truncated"));
     }
 
     #[test]
-    fn the_last_status_report_counts() {
+    fn last_status_report_is_used() {
         let report = |most| json!({"jobs": [job(100_000, 300_000, most)]}).to_string();
         let text = format!("{}\nlog: {{text}}\n{}\ndone", report(2_000_000), report(900_000_000));
         assert_eq!(micros(fio(&text)), [100, 300, 900_000]);
-        assert!(fio(&text[..text.len() - 20]).unwrap_err().contains("cut short"));
+        assert!(fio(&text[..text.len() - 20]).unwrap_err().contains("truncated"));
     }
 
     #[test]
     fn a_repeated_option_has_its_last_value() {
         let options = r#"{"fsync": "16", "fsync": "1", "bs": "2300"}"#;
         let text = format!(r#"{{"global options": {options}, "jobs": [{}]}}"#, job(1, 2, 3));
-        assert_eq!(fio(&text).unwrap().1, "9 000 syncs of job \"log\", bs=2300");
+        assert_eq!(fio(&text).unwrap().1, "9,000 fsyncs of job \"log\", bs=2300");
     }
 
     #[test]
-    fn sync_file_range_is_refused() {
+    fn sync_file_range_is_rejected() {
         let options = json!({"sync_file_range": "write:1"});
         let report = json!({"global options": options, "jobs": [job(1, 2, 3)]});
-        assert!(fio(&report.to_string()).unwrap_err().contains("times sync_file_range"));
+        assert!(fio(&report.to_string()).unwrap_err().contains("measures sync_file_range"));
     }
 
     #[test]
-    fn another_job_is_told_the_right_one() {
+    fn unsuitable_job_is_rejected_with_the_correct_command() {
         let reads = json!({"global options": {"rw": "randread"}, "jobs": [job(0, 0, 0)]});
         let why = fio(&reads.to_string()).unwrap_err();
         assert!(
-            why.contains("(rw=randread) has timed no syncs") && why.contains("--fdatasync=1"),
+            why.contains("(rw=randread) measured no fsyncs") && why.contains("--fdatasync=1"),
             "{why}"
         );
         let seldom = json!({"global options": {"fsync": "16"}, "jobs": [job(1, 2, 3)]});
         assert!(fio(&seldom.to_string()).unwrap_err().contains("after 16 writes"));
-        assert!(fio("log: (g=0): rw=write").unwrap_err().contains("not what fio prints as JSON"));
+        assert!(fio("log: (g=0): rw=write").unwrap_err().contains("not fio's JSON output"));
     }
 
     #[test]
-    fn pings_of_several_systems_say_the_same() {
+    fn ping_formats_of_several_systems_give_the_same_result() {
         let lines = |line: &str| ["12", "10", "31"].map(|ms| line.replace('#', ms)).concat();
         let texts = [
             lines("64 bytes from a: icmp_seq=1 ttl=64 time=#.0 ms\n")
@@ -260,13 +267,13 @@ mod tests {
             ping("ttl=1 time=1 ms\n3 received, 25% packet loss")
                 .unwrap()
                 .1
-                .contains("25 % were lost")
+                .contains("25% were lost")
         );
-        assert_eq!(ping("0 received, 100% packet loss").unwrap_err(), "no ping was answered");
+        assert_eq!(ping("0 received, 100% packet loss").unwrap_err(), "no ping received a reply");
     }
 
     #[test]
-    fn lost_pings_are_the_numbers_that_are_missing() {
+    fn missing_sequence_numbers_count_as_lost_pings() {
         let told = |numbers: &[u16]| {
             let reply = |n| format!("64 bytes from a: icmp_seq={n} ttl=64 time=1.0 ms\n");
             let refused = "From b icmp_seq=2 Destination Host Unreachable\n";
@@ -291,7 +298,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_is_read_is_a_distribution(
+        fn any_accepted_input_gives_a_valid_distribution(
             text in "(ttl= time=|seq=|min/avg/max|% loss|[0-9]{1,19}|[=/., \n{é]){0,14}",
             figures in [0u64..1 << 43, 0u64..1 << 43, 0u64..1 << 43],
         ) {

@@ -11,13 +11,13 @@ use crate::machine::shape::{ALL, HALF, P99, P999};
 #[derive(Serialize)]
 struct ProbeJson<'a> {
     measured: BTreeMap<String, SamplesJson>,
-    /// Those that differ from the base profile's.
+    /// The constants that differ from the base profile's.
     constants: BTreeMap<&'a str, ConstantJson<'a>>,
     stands_out: Vec<String>,
     profile: String,
 }
 
-/// Times are in ms.
+/// A summary of one kind of sample. Times are in milliseconds.
 #[derive(Serialize)]
 struct SamplesJson {
     samples: u64,
@@ -35,7 +35,7 @@ struct ConstantJson<'a> {
 }
 
 impl Probe {
-    /// The result as a line of JSON.
+    /// Formats the result as one line of JSON.
     pub fn json(&self) -> String {
         let measured =
             self.survey.samples().into_iter().map(|(of, samples)| (of.name(), summary(&samples)));

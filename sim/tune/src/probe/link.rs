@@ -1,8 +1,9 @@
-//! Both ends of a link that is measured. A short frame is answered with a short frame, which gives round
-//! trips as TCP has them, retransmissions included; long frames are swallowed, which gives the bandwidth. The
-//! listener keeps nothing and answers no more than it is sent.
+//! The client and the server that measure a link. The server replies to each short request with a
+//! short response, which measures TCP round trips, including retransmissions. It discards long
+//! messages, which measure bandwidth. The server stores nothing, and never sends more than it
+//! receives.
 //!
-//! Left out: authentication, and telling the two directions apart.
+//! Not supported: authentication, and measuring each direction separately.
 
 use std::io;
 use std::net::{Ipv6Addr, TcpListener};
@@ -21,13 +22,13 @@ const PORT: u16 = 7411;
 const QUESTION: &[u8] = b"wavetank probe 1?";
 const ANSWER: &[u8] = b"wavetank probe 1!";
 const CLASS: Class = Class("probe");
-/// A long frame.
+/// The size of the messages that measure bandwidth.
 const BULK: u64 = 256 << 10;
-/// How long a peer has for its first answer, and for later ones.
+/// The timeout for connecting and for the first response. `IO_TIMEOUT` applies after that.
 const GREETING: Duration = Duration::from_secs(3);
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// A host with the usual port unless it names one.
+/// Appends the default port to `input`, unless it already has a port.
 fn address(typed: &str) -> Addr {
     Addr(match typed.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
         Ok(bare) => format!("[{bare}]:{PORT}"),
@@ -36,22 +37,22 @@ fn address(typed: &str) -> Addr {
     })
 }
 
-/// So many addresses of this machine's loopback at which nobody listens now.
+/// Returns `count` loopback addresses whose ports are currently free.
 pub fn free_addresses(count: usize) -> io::Result<Vec<String>> {
     let held: io::Result<Vec<_>> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
     held?.iter().map(|held| Ok(held.local_addr()?.to_string())).collect()
 }
 
-/// The end that answers, as long as this value lives.
+/// The server that responds to probes. It runs until it is dropped.
 pub struct Echo {
-    /// Where it listens.
+    /// The listening address.
     pub address: Addr,
     asked: mpsc::Receiver<()>,
     _machine: Machine,
 }
 
 impl Echo {
-    /// Listens there.
+    /// Starts listening on `input`, a host with an optional port.
     pub fn at(typed: &str) -> Result<Echo, Error> {
         let address = address(typed);
         let failed = |why: io::Error| Error::io(Path::new("--listen"), &why);
@@ -80,9 +81,10 @@ impl Echo {
         }
     }
 
-    /// Returns when nobody has asked for so long.
+    /// Blocks until no request has arrived for `idle`.
     pub fn until_idle(self, idle: Duration) {
-        // It looks seldom: a thread that each question woke would be in the measure.
+        // Check only once per second, because waking this thread for every request would affect the
+        // measurement.
         while self.asked.recv_timeout(idle).is_ok() {
             std::thread::sleep(Duration::from_secs(1));
         }
@@ -102,11 +104,11 @@ async fn answer(host: Host, conn: Conn, asks: mpsc::SyncSender<()>) {
     }
 }
 
-/// The end that asks.
+/// The client's connection to a peer's [`Echo`].
 pub struct Link(Host, Sender, Receiver);
 
 impl Link {
-    /// To a peer that has answered once.
+    /// Connects to `peer`, and checks that it responds.
     pub async fn to(host: Host, peer: &str) -> io::Result<Link> {
         let greeted = async {
             let (sender, receiver) =
@@ -114,11 +116,11 @@ impl Link {
             let mut link = Link(host, sender, receiver);
             link.ask(GREETING).await.map(|_| link)
         };
-        let hint = "does `wavetank probe --listen` run there, and is its port open?";
+        let hint = "is `wavetank probe --listen` running there, and is its port open?";
         greeted.await.map_err(|why| io::Error::other(format!("{why}; {hint}")))
     }
 
-    /// Nanoseconds of one round trip.
+    /// Measures one round trip, in nanoseconds.
     pub async fn round_trip(&mut self) -> io::Result<u64> {
         self.ask(SILENCE).await
     }
@@ -132,14 +134,15 @@ impl Link {
         };
         let why = match host.clock().within(within, asked).await.transpose()? {
             Some(Some(frame)) if frame.to_bytes() == ANSWER => return Ok(nanos(begun.elapsed())),
-            Some(Some(_)) => "it answers, but not as a probe does".to_string(),
-            Some(None) => "it has closed the connection".to_string(),
-            None => format!("no answer within {within:?}"),
+            Some(Some(_)) => "the peer's response is not from `wavetank probe`".to_string(),
+            Some(None) => "the peer closed the connection".to_string(),
+            None => format!("no response within {within:?}"),
         };
         Err(io::Error::other(why))
     }
 
-    /// The speed at which so many bytes arrive, or those that leave within this time.
+    /// Measures the bandwidth by sending at most `bytes`, for about `time` at most, and waiting
+    /// until the peer has received them.
     pub async fn bandwidth(&mut self, bytes: u64, time: Duration) -> io::Result<Rate> {
         let frame = Chunks::from(noise(BULK));
         let begun = Instant::now();
@@ -159,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_needs_no_port() {
+    fn port_is_optional() {
         let full = ["db1", "db1:9", "::1", "[::1]", "[::1]:9"].map(|typed| address(typed).0);
         assert_eq!(full, ["db1:7411", "db1:9", "[::1]:7411", "[::1]:7411", "[::1]:9"]);
     }

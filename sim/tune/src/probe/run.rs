@@ -1,4 +1,4 @@
-//! A probe from start to end: load the base profile, read other tools' output, measure.
+//! Drives a probe: loads the base profile, imports other tools' output, and measures.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use super::survey::{Plan, Survey};
 use crate::machine::constants::{Constant, Constants};
 use crate::machine::{MachineSpec, about};
 
-/// What a profile is made from.
+/// The inputs from which a profile is built.
 #[derive(Clone, Debug)]
 pub struct ProbeConfig {
-    /// The base profile, and latencies that replace its own.
+    /// The base profile, and overrides for its latencies.
     pub machine: MachineSpec,
     /// A file with the JSON output of `fio`.
     pub fio: Option<PathBuf>,
@@ -31,27 +31,27 @@ pub struct ProbeConfig {
     pub peers: Vec<String>,
     /// How long to measure.
     pub time: Duration,
-    /// The most that is written to `dir`, and sent to each peer.
+    /// The maximum number of bytes written to `dir`, and sent to each peer.
     pub bytes: Size,
-    /// What is appended before each fsync.
+    /// The size of the record that is appended before each fsync.
     pub value: Size,
     /// Fsyncs per second.
     pub rate: u64,
 }
 
-/// A profile, and what it is based on.
+/// A profile, and the measurements that it is based on.
 pub struct Probe {
     pub(super) config: ProbeConfig,
     pub(super) survey: Survey,
     pub(super) constants: Constants,
-    /// The profile that it started as.
+    /// The unmodified base profile.
     base: Constants,
-    /// What was guessed, and how many samples other tools took.
+    /// Notes on estimated percentiles, and on the number of samples in imported files.
     pub(super) notes: Vec<String>,
 }
 
 impl Probe {
-    /// Makes a profile of everything in `config` that needs no measurement.
+    /// Builds a profile from the inputs in `config` that need no measurement.
     pub fn new(session: &Session, config: ProbeConfig) -> Result<Probe, Error> {
         let base = Constants::load(session, config.machine.name())?;
         let mut constants = config.machine.constants(session)?;
@@ -65,22 +65,22 @@ impl Probe {
         Ok(Probe { config, survey: Survey::default(), constants, base, notes })
     }
 
-    /// Measures the disk, the links and the timers. If `stop` ends that early, the profile has what was
-    /// measured until then.
+    /// Measures the disk, the links and the timers. If `stop` interrupts it, the profile uses the
+    /// samples taken so far.
     pub fn measure(&mut self, stop: Stop<'_>) -> Result<(), Error> {
         let ProbeConfig { time, bytes, value, rate, ref dir, ref peers, .. } = self.config;
         let scratch =
             dir.as_deref().map(|dir| Scratch::within(dir, bytes, "--bytes")).transpose()?;
         let plan = Plan { scratch: scratch.as_ref(), writers: 1, peers, bytes, value, rate };
-        // An eighth of the time is for bandwidths.
+        // Reserve an eighth of the time for the bandwidth tests.
         self.survey.latencies(&plan, time * 7 / 8, stop)?;
         self.survey.bandwidths(&plan, time / 8, stop)?;
         self.survey.enter(&plan, &mut self.constants)
     }
 
-    /// The text of the profile's file.
+    /// Returns the text of the profile file.
     pub fn profile(&self) -> String {
-        self.constants.text(&format!("A machine with {}.", about(&self.constants.hardware)))
+        self.constants.text(&format!("Profile from `probe`: {}.", about(&self.constants.hardware)))
     }
 
     /// The constants that differ from the base profile's.

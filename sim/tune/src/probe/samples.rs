@@ -1,40 +1,43 @@
-//! Times that were measured one after the other: their quantiles by nearest rank, and how sure those are. An
-//! interval lies between two ranks, whatever the distribution. It takes samples for independent, which slow
-//! syncs are not; so the two halves of the time are told apart as well.
+//! Quantiles of measured times, by the nearest-rank method, and their confidence intervals. An
+//! interval is bounded by two ranks, so it is valid for any distribution. It assumes independent
+//! samples, but slow fsyncs are correlated, so the output also compares the two halves of the
+//! measurement.
 //!
-//! Left out: anything beyond the worst that was seen.
+//! Nothing is extrapolated beyond the largest sample.
 
 use crate::machine::shape::{ALL, Known};
 
-/// The quantiles of a profile, in parts per million: so close that straight lines between them will do.
+/// The quantiles that are written to a profile, in parts per million. They are close enough for
+/// linear interpolation.
 const KEPT: [u32; 15] = [
     0, 10_000, 100_000, 250_000, 500_000, 750_000, 900_000, 950_000, 980_000, 990_000, 995_000,
     999_000, 999_900, 999_990, ALL,
 ];
 
-/// Nanoseconds, sorted; never none.
+/// A sorted, non-empty list of times in nanoseconds.
 #[derive(Clone, Debug)]
 pub struct Samples(Vec<u64>);
 
 impl Samples {
-    /// Of these, if there are any.
+    /// Sorts a copy of `ns`. Returns `None` if it is empty.
     pub fn of(ns: &[u64]) -> Option<Samples> {
         let mut sorted = ns.to_vec();
         sorted.sort_unstable();
         (!sorted.is_empty()).then_some(Samples(sorted))
     }
 
-    /// How many.
+    /// The number of samples, at least 1.
     pub fn count(&self) -> u64 {
         self.0.len() as u64
     }
 
-    /// The quantile at so many parts per million.
+    /// Returns quantile `p`, which is in parts per million.
     pub fn at(&self, p: u32) -> u64 {
         *host::statistics::quantile(&self.0, p.into()).expect("there is a sample")
     }
 
-    /// Where that quantile lies with 95 % confidence; `None` if too few samples are beyond it to tell.
+    /// Returns the 95% confidence interval of quantile `p`, or `None` if there are too few samples
+    /// beyond it.
     pub fn interval(&self, p: u32) -> Option<[u64; 2]> {
         let n = self.0.len() as f64;
         let p = f64::from(p) / f64::from(ALL);
@@ -43,13 +46,14 @@ impl Samples {
         Some([self.0[low], *self.0.get((n * p + off).ceil() as usize)?])
     }
 
-    /// The distribution, without so much of each sample, to three digits.
+    /// Returns the quantiles for a profile, each reduced by `ns` and rounded to three significant
+    /// digits.
     pub fn less(&self, ns: u64) -> Known {
         Known::of(KEPT.map(|p| (p, rounded(self.at(p).saturating_sub(ns)))))
     }
 }
 
-/// To three digits: more would be read as more than was measured.
+/// Rounds to three significant digits. More would overstate the precision of a measurement.
 pub fn rounded(n: u64) -> u64 {
     let unit = 10u64.pow(n.max(1).ilog10().saturating_sub(2));
     n.saturating_add(unit / 2) / unit * unit
@@ -63,15 +67,19 @@ mod tests {
     use crate::machine::shape::{HALF, P99};
 
     #[test]
-    fn quantiles_are_values_that_were_seen() {
+    fn quantiles_are_observed_values() {
         let samples = Samples::of(&(1..=200).rev().collect::<Vec<_>>()).unwrap();
         assert_eq!([0, HALF, P99, ALL].map(|p| samples.at(p)), [1, 100, 198, 200]);
-        assert_eq!(samples.interval(P99), None, "two samples beyond it tell nothing");
+        assert_eq!(
+            samples.interval(P99),
+            None,
+            "two samples above p99 are too few for an interval"
+        );
         assert_eq!([0, 999, 1_235, 99_960].map(rounded), [0, 999, 1_240, 100_000]);
     }
 
     #[test]
-    fn an_interval_holds_the_truth_nineteen_times_in_twenty() {
+    fn interval_contains_the_true_quantile_95_percent_of_the_time() {
         let mut rng = Rng::from_key([7; 32]);
         let holds = |_: &u32| {
             let drawn: Vec<u64> = (0..2_000).map(|_| rng.below(1_000_000)).collect();

@@ -1,8 +1,10 @@
-//! All that is measured of a machine, and the constants that follow from it. Syncs, round trips and timers
-//! are measured side by side for all of the time, at a pace: what comes back to back finds warm caches and
-//! threads that are awake, and what is over in a second has no tail. Bandwidths come afterwards, alone.
+//! Takes all measurements of a host, and derives profile constants from them. Fsyncs, round trips
+//! and timers are sampled concurrently, at fixed intervals, for the whole duration. Back-to-back
+//! samples would see warm caches and running threads, and a short measurement would miss the tail.
+//! Bandwidths are measured afterwards, with nothing else running.
 //!
-//! Left out: a disk and links that the cluster's own load slows down; the models have that.
+//! Not measured: how the cluster's own load slows down the disk and links. The simulator models
+//! that.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,46 +28,58 @@ use kernel::error::Error;
 use kernel::parallel::Stop;
 use report::progress::Progress;
 
-/// From one round trip, or timer, to the next; no multiple of a timer's own grain.
+/// The interval between samples of round trips or timers. It is not a multiple of the timer
+/// resolution.
 const PACE: Duration = Duration::from_micros(7_300);
-/// How often it is looked whether all are done.
+/// How often to check whether the measurement has finished or was stopped.
 const LOOK: Duration = Duration::from_millis(50);
-/// What a disk or a peer may take beyond the time.
+/// How long a disk or peer may overrun the measurement time before the probe fails.
 const OVERDUE: Duration = Duration::from_secs(40);
 
-/// What is to be measured.
+/// The parameters of a measurement.
 pub struct Plan<'a> {
-    /// Where the disk is.
+    /// A directory on the disk to measure.
     pub scratch: Option<&'a Scratch>,
-    /// How many sync at the same moment, each its own file: members that share the disk.
+    /// The number of concurrent writers, each with its own file. They represent members that share
+    /// the disk.
     pub writers: u64,
-    /// Who answers.
+    /// The addresses of the peers to measure.
     pub peers: &'a [String],
-    /// The most that is written: half for syncs, half for the bandwidth.
+    /// The maximum number of bytes to write: half for fsyncs, and half for the bandwidth test.
     pub bytes: Size,
-    /// What is appended before a sync.
+    /// The size of the record that is appended before each fsync.
     pub value: Size,
-    /// Syncs a second of each writer.
+    /// The fsyncs per second of each writer.
     pub rate: u64,
 }
 
-/// What a sample is of.
+/// The operation that a sample measures.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Of {
-    /// An append.
+    /// An append to a log file.
     Append,
-    /// The sync after it.
+    /// The fsync after an append.
     Sync,
     /// A round trip to this peer.
     RoundTrip(String),
-    /// How late a timer was.
+    /// How late a timer fired.
     Timer,
     /// How long a thread took to wake.
     Wake,
 }
 
 impl Of {
-    /// Its name in the output.
+    /// The name for tables and notes.
+    pub fn label(&self) -> String {
+        match self {
+            Of::Sync => "fsync".to_string(),
+            Of::Wake => "thread wake-up".to_string(),
+            Of::Timer => "timer delay".to_string(),
+            Of::Append | Of::RoundTrip(_) => self.name(),
+        }
+    }
+
+    /// The key in the JSON output.
     pub fn name(&self) -> String {
         match self {
             Of::Append => "append".to_string(),
@@ -77,25 +91,25 @@ impl Of {
     }
 }
 
-/// What was measured.
+/// The measurements of a host.
 #[derive(Debug, Default)]
 pub struct Survey {
-    /// Nanoseconds, in the order in which they were taken.
+    /// The samples of each kind, in nanoseconds, in the order in which they were taken.
     pub ns: BTreeMap<Of, Vec<u64>>,
-    /// Bandwidths, by their constant.
+    /// The bandwidths, by the name of their profile constant.
     speeds: BTreeMap<&'static str, Rate>,
-    /// For how long samples were taken.
+    /// The total duration of the sampling.
     pub time: Duration,
-    /// Whether the folder is on no disk.
+    /// Whether the directory is on an in-memory file system.
     pub in_memory: bool,
 }
 
-/// Tasks that measure, each on a real machine of its own, as nodes are.
+/// A group of measurement tasks. Like a node, each runs on its own `Machine`.
 struct Crew<T> {
-    /// What each is about, for its errors.
+    /// Each running task's label for error messages, and the channel for its result.
     all: Vec<(String, mpsc::Receiver<io::Result<T>>)>,
     machines: Vec<Machine>,
-    /// Tells those who hold their thread to let go.
+    /// Set on drop, to stop the tasks that block their thread.
     over: Arc<AtomicBool>,
 }
 
@@ -124,7 +138,8 @@ impl<T: Send + 'static> Crew<T> {
         Ok(())
     }
 
-    /// What they come to in about this time; the first error ends all.
+    /// Waits for all tasks, which should finish in about `time`, and returns their results. The
+    /// first error stops them all.
     fn results(mut self, time: Duration, stop: Stop<'_>) -> Result<Vec<T>, Error> {
         let begun = Instant::now();
         let mut results = Vec::new();
@@ -151,14 +166,14 @@ impl<T: Send + 'static> Crew<T> {
 }
 
 impl<T> Drop for Crew<T> {
-    /// Nothing is written any more when the folder goes.
+    /// Stops all tasks, so that none is still writing when the scratch directory is removed.
     fn drop(&mut self) {
         self.over.store(true, Ordering::SeqCst);
         self.machines.drain(..).for_each(Machine::shutdown);
     }
 }
 
-/// Instants at a pace, the same for all who have a copy; those that were missed are left out.
+/// Ticks at a fixed interval. Clones tick at the same instants, and missed ticks are skipped.
 #[derive(Clone)]
 struct Beat {
     begun: Instant,
@@ -168,8 +183,8 @@ struct Beat {
 }
 
 impl Beat {
-    /// Holds the thread until the next one, if there is one. Timers of hosts ring by the millisecond, each
-    /// host at its own.
+    /// Blocks the thread until the next tick. Returns false if there are no more ticks. Host timers
+    /// are not used, because they have millisecond resolution and a different phase on each host.
     fn next(&self) -> bool {
         let now = nanos(self.begun.elapsed());
         let pace = nanos(self.pace);
@@ -182,7 +197,8 @@ impl Beat {
     }
 }
 
-/// Takes each sample at once: who stalls when a signal comes has handed in those before.
+/// Receives each sample immediately, so that earlier samples survive if a task is stalled when a
+/// signal arrives.
 type Taken = mpsc::Sender<u64>;
 
 async fn syncs(
@@ -209,7 +225,8 @@ async fn round_trips(host: Host, peer: String, beat: Beat, taken: Taken) -> io::
     Ok(())
 }
 
-/// One timer after the other without a gap, so that each time the process stands still is seen.
+/// Samples how late timers fire. The timers run back to back, so that every pause of the process is
+/// observed.
 async fn timers(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
     let clock = host.clock();
     let mut due = clock.now();
@@ -226,7 +243,7 @@ async fn timers(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
     Ok(())
 }
 
-/// From handing a task to a thread that sleeps until it runs there.
+/// Samples the time from spawning a task on a sleeping thread until the task runs.
 async fn wakings(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
     let other = host.thread("sleeps");
     while beat.next() {
@@ -238,7 +255,7 @@ async fn wakings(host: Host, beat: Beat, taken: Taken) -> io::Result<()> {
 }
 
 impl Survey {
-    /// Takes more samples, for so long.
+    /// Samples latencies for `time`, and adds them to the earlier samples.
     pub fn latencies(
         &mut self,
         plan: &Plan<'_>,
@@ -257,7 +274,9 @@ impl Survey {
         };
         let records = plan.bytes.0 / 2 / plan.value.0 / plan.writers;
         if records == 0 || plan.bytes.0 < 1_000_000 {
-            return Err(Error::usage("--bytes: too few; it takes 1MB, and two values, at least"));
+            return Err(Error::usage(
+                "--bytes is too small: it must be at least 1MB, and at least twice --value",
+            ));
         }
         if let Some(scratch) = plan.scratch {
             self.in_memory = scratch.is_in_memory();
@@ -274,7 +293,7 @@ impl Survey {
                 round_trips(host, peer.clone(), beat(PACE), taken(Of::RoundTrip(peer.clone())))
             })?;
         }
-        // Out of step with the others.
+        // Use a different interval, so that these samples do not coincide with the others.
         crew.start("threads", None, |host| wakings(host, beat(PACE * 13 / 7), taken(Of::Wake)))?;
         crew.start("timers", None, |host| timers(host, beat(PACE), taken(Of::Timer)))?;
         crew.results(time, stop)?;
@@ -285,7 +304,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Measures bandwidths, one after the other, within about this time; none that a signal has cut short.
+    /// Measures the bandwidths one at a time, in about `time` in total. A measurement that a signal
+    /// interrupts is discarded.
     pub fn bandwidths(
         &mut self,
         plan: &Plan<'_>,
@@ -319,12 +339,12 @@ impl Survey {
         Ok(())
     }
 
-    /// The samples of each kind.
+    /// Returns the sorted samples of each kind that has any.
     pub fn samples(&self) -> BTreeMap<&Of, Samples> {
         self.ns.iter().filter_map(|(of, ns)| Some((of, Samples::of(ns)?))).collect()
     }
 
-    /// Puts what was measured into a profile.
+    /// Writes the measurements into `constants`.
     pub fn enter(&self, plan: &Plan<'_>, constants: &mut Constants) -> Result<(), Error> {
         let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let here = format!("Measured on {}, {}", name.trim(), today().map_err(Error::usage)?);
@@ -335,16 +355,16 @@ impl Survey {
         constants.set(
             "cores",
             &cores.to_string(),
-            &format!("{here}: those that a process may use."),
+            &format!("{here}: the cores available to the process."),
         );
         for (name, speed) in &self.speeds {
             let origin =
-                format!("{here}: one burst of {} at most.", show_size(Size(plan.bytes.0 / 2)));
+                format!("{here}: one burst of at most {}.", show_size(Size(plan.bytes.0 / 2)));
             constants.set(name, &show_rate(*speed), &origin);
         }
         let all = self.samples();
         let machine = constants.hardware.clone();
-        // What the model adds by itself is taken off.
+        // Subtract the transfer time, which the model adds separately.
         let moved_ns = |speed: Rate| plan.value.0 * 1_000_000_000 / speed.0;
         if let (Some(appends), Some(syncs), Some(scratch)) =
             (all.get(&Of::Append), all.get(&Of::Sync), plan.scratch)
@@ -354,10 +374,10 @@ impl Survey {
             let ns = appends.at(HALF).saturating_sub(moved_ns(machine.cache_bandwidth));
             let time = Duration::from_nanos(rounded(ns).min(1_000_000_000));
             constants.set("cache_operation", &show(time), &origin(appends, &what));
-            constants.set("disk_operation", "0ns", "Part of disk_sync as that was measured.");
+            constants.set("disk_operation", "0ns", "Included in the measured disk_sync.");
             let flush = syncs.less(moved_ns(machine.disk_write_bandwidth));
             let flush = show_quantiles(&flush.whole());
-            let what = format!("syncs after {what}, without the time of their bytes");
+            let what = format!("fsyncs after {what}, excluding the transfer time");
             constants.set("disk_sync", &flush, &origin(syncs, &what));
         }
         let links = plan
@@ -370,7 +390,7 @@ impl Survey {
             constants.set("link_latency", &show_quantiles(&way.map(rounded)), &origin);
         }
         for (of, name, what) in
-            [(Of::Timer, "timer_lateness", "timers"), (Of::Wake, "thread_wake", "wakings")]
+            [(Of::Timer, "timer_lateness", "timers"), (Of::Wake, "thread_wake", "thread wake-ups")]
         {
             let Some(samples) = all.get(&of) else { continue };
             constants.set(name, &show_quantiles(&samples.less(0).whole()), &origin(samples, what));

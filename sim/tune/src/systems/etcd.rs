@@ -1,7 +1,10 @@
-//! etcd 3.5.16. Bounds and defaults: `server/embed/config.go`. A tick is a heartbeat, and the time-out is
-//! drawn from N to 2N - 1 ticks: `raft/raft.go`, of which our Raft is a port. One loop ticks, sends and saves
-//! the log, so a slow sync silences a member and its ticks are lost: `server/etcdserver/raft.go`. Advice: the
-//! page "Tuning" of its manual for 3.5.
+//! etcd 3.5.16. Sources:
+//! - Limits and defaults: `server/embed/config.go`.
+//! - One tick is one heartbeat interval, and the election timeout is chosen at random from N to
+//!   2N - 1 ticks: `raft/raft.go`. The store's Raft library is a port of it.
+//! - A single loop ticks, sends messages and saves the log, so a slow fsync blocks a member's
+//!   messages and drops its ticks: `server/etcdserver/raft.go`.
+//! - Advice: the "Tuning" page of the 3.5 manual.
 
 use host::unit::Size;
 use kernel::profile::Hardware;
@@ -11,7 +14,7 @@ use crate::machine::round_trip;
 use crate::machine::shape::HALF;
 
 const ELECTION_MAX_MS: u64 = 50_000;
-/// Heartbeats in an election time-out at least.
+/// The minimum number of heartbeat intervals per election timeout.
 const BEATS_MIN: u64 = 5;
 
 /// `--for etcd`.
@@ -45,11 +48,11 @@ pub const ETCD: System = System {
     no_leader: None,
     writes: None,
     differs: &[
-        "What ran is our store, set up as the source of etcd 3.5.16 reads: a tick is a heartbeat, \
-         syncs hold the loop that sends heartbeats, votes are asked for beforehand (3.4 needs \
-         --pre-vote for that).",
-        "etcd also commits its backend to the same disk, speaks gRPC and collects garbage: its writes take \
-         longer than ours. Give all members the same values.",
+        "The simulation ran Wavetank's store, configured to match the source of etcd 3.5.16: one \
+         tick is one heartbeat interval, fsyncs block the loop that sends heartbeats, and \
+         pre-vote is on (etcd 3.4 needs --pre-vote for that).",
+        "etcd also commits its backend to the same disk, uses gRPC and runs a garbage collector, \
+         so its writes take longer than the simulated ones. Use the same values on all members.",
     ],
 };
 
@@ -63,7 +66,8 @@ fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
     let election = given.millis(&["election", "election-timeout"], usual.election.min)?;
     if !(BEATS_MIN * heartbeat..=ELECTION_MAX_MS).contains(&election) {
         return Err(format!(
-            "etcd wants an election time-out from {BEATS_MIN} times the heartbeat to {ELECTION_MAX_MS} ms"
+            "etcd requires an election timeout between {BEATS_MIN} times the heartbeat interval \
+             and {ELECTION_MAX_MS} ms"
         ));
     }
     Ok(timing(heartbeat, election))
@@ -72,8 +76,8 @@ fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
 fn advice(machine: &Hardware) -> Advice {
     let trip = whole_ms(round_trip(machine, HALF));
     let text = format!(
-        "etcd's page on tuning wants a heartbeat of about a round trip, and an election time-out of ten at \
-         least: {trip} and {} ms.",
+        "etcd's tuning guide recommends a heartbeat interval of about one round trip, and an \
+         election timeout of at least ten: here, {trip} ms and {} ms.",
         10 * trip
     );
     Advice { text, timing: Some(timing(trip, 10 * trip)) }

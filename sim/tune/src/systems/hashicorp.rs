@@ -1,9 +1,10 @@
-//! Consul and Nomad, on hashicorp/raft 1.5.0 (`config.go`, `raft.go`, `replication.go`). One multiplier
-//! scales a time-out T of a second. Heartbeats leave every T/10 to T/5 and pass both disks. What gives way
-//! first is the leader, after T/2 without a majority: that is the time-out which our store is given.
+//! Consul and Nomad, which use hashicorp/raft 1.5.0 (`config.go`, `raft.go`, `replication.go`). A
+//! single multiplier scales a timeout T of one second. Heartbeats are sent every T/10 to T/5, and
+//! bypass the disks of both sender and receiver. The first timeout to expire is the leader's, which
+//! steps down after T/2 without a majority. So T/2 is used as the store's election timeout.
 //!
-//! Defaults and advice: Consul's page "Server Performance" at commit 005adac4, Nomad's pages on the `server`
-//! block at 0272fec9 and on requirements at 0eae603a.
+//! Defaults and advice: Consul's "Server Performance" page at commit 005adac4, and Nomad's pages on
+//! the `server` block at 0272fec9 and on requirements at 0eae603a.
 
 use host::unit::Size;
 
@@ -23,22 +24,24 @@ pub const CONSUL: System = System {
     ours: |t| Timing::at_the_latest(t.election_ms() / 5, t.election_ms() / 2),
     config: &[("heartbeat_answer", "at_once"), ("disk_patience", "1h")],
     advice: |_| {
-        one("Consul's page on server performance wants 1 in production; its default of 5 is for \
-             the smallest machines.")
+        one("Consul's server performance guide recommends 1 in production. The default of 5 is \
+             meant for the smallest machines.")
     },
     no_leader: Some(
-        "No number for the time without a leader: its followers notice a crash after 1 to 3 s \
-         times the multiplier, by a timer that heartbeats do not restart, and a majority has to \
-         have noticed. Ours do not.",
+        "Time without a leader is not estimated. In hashicorp/raft, followers detect a crash \
+         after 1 to 3 s times the multiplier, using a timer that heartbeats do not reset, and a \
+         majority must detect it. The simulated store works differently.",
     ),
     writes: Some(
-        "No number for writes: its leader syncs an entry before it sends it, ours does both at once.",
+        "Write latency is not estimated. In hashicorp/raft, the leader fsyncs an entry before it \
+         sends it, while the simulated store does both concurrently.",
     ),
     differs: &[
-        "What ran is our store, set up as the source of hashicorp/raft 1.5.0 reads: heartbeats \
-         wait for no disk, so a leader with a stalled one keeps leading and answers nobody. Its \
-         leader steps down after 0.5 s times the multiplier without a majority; ours is replaced \
-         up to a fifth sooner. It asks for votes beforehand, as ours does, only from 1.7.0 on.",
+        "The simulation ran Wavetank's store, configured to match the source of hashicorp/raft \
+         1.5.0: heartbeats do not wait for the disk, so a leader with a stalled disk stays \
+         leader but serves no requests. A real leader steps down after 0.5 s times the \
+         multiplier without a majority; the simulated one is replaced up to 20% sooner. The \
+         store uses pre-vote, which hashicorp/raft has only since 1.7.0.",
     ],
 };
 
@@ -48,8 +51,8 @@ pub const NOMAD: System = System {
     usual: timing(1),
     settings: |t| format!("server {{ raft_multiplier = {} }}", multiplier(t)),
     advice: |_| {
-        one("Nomad's manual has 1 for servers less than 10 ms apart, and more for slow or \
-             unreliable networks.")
+        one("Nomad's manual recommends 1 for servers that are less than 10 ms apart, and more \
+             for slow or unreliable networks.")
     },
     ..CONSUL
 };
@@ -66,7 +69,7 @@ fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
     Ok(given.number("raft_multiplier", MULTIPLIERS)?.map_or(usual, timing))
 }
 
-/// The advice to take a multiplier of 1.
+/// Returns advice that recommends a multiplier of 1.
 fn one(text: &str) -> Advice {
     Advice { text: text.to_string(), timing: Some(timing(1)) }
 }

@@ -1,13 +1,13 @@
-//! Kafka's controllers, between 3.9 and 4.0 (`QuorumConfig` at commit 148510df, `KafkaRaftClient`). There are
-//! no heartbeats: followers fetch, and the leader answers within 500 ms, which cannot be set. A follower
-//! stands when no fetch has succeeded for the fetch time-out, which is not drawn. The thread that answers
-//! fetches also flushes the log.
+//! Kafka's KRaft controllers, between 3.9 and 4.0 (`QuorumConfig` at commit 148510df,
+//! `KafkaRaftClient`). There are no heartbeats: followers fetch, and the leader responds within 500
+//! ms, which is not configurable. A follower starts an election when no fetch has succeeded for the
+//! fetch timeout, which is not randomised. The thread that responds to fetches also fsyncs the log.
 
 use host::unit::Size;
 
 use super::system::{Advice, Given, LADDER_MS, System, Timing};
 
-/// How long a leader holds a fetch when it has nothing to say.
+/// How long the leader delays its response to a fetch when it has no new data.
 const WAIT_MS: u64 = 500;
 const KEY: &str = "controller.quorum.fetch.timeout.ms";
 
@@ -23,23 +23,26 @@ pub const KRAFT: System = System {
     ours: |t| Timing::at_the_latest(WAIT_MS, t.election_ms()),
     config: &[("wal_thread", "raft"), ("disk_patience", "1h")],
     advice: |_| Advice {
-        text: "Kafka's source has no rule for it, and says that its defaults are low on purpose."
+        text: "Kafka's source gives no rule for this timeout, and notes that its defaults are \
+             deliberately low."
             .to_string(),
         timing: None,
     },
     no_leader: Some(
-        "No number for the time without a leader: its followers all stand when the fetch time-out \
-         is over, and back off where votes are split. Ours draw their time-outs.",
+        "Time without a leader is not estimated. In KRaft, all followers start an election when \
+         the fetch timeout expires, and back off after a split vote. The simulated store \
+         randomises its timeouts instead.",
     ),
     writes: Some(
-        "No number for writes: they linger for 25 ms and are fetched; ours are sent at once.",
+        "Write latency is not estimated. In KRaft, writes linger for 25 ms and are then fetched, \
+         while the simulated store sends them immediately.",
     ),
     differs: &[
-        "What ran is our store, set up as Kafka's source between 3.9 and 4.0 reads: a heartbeat \
-         stands for a fetch that waits 500 ms, and syncs hold the thread that answers. Ours elects \
-         up to a fifth before the fetch time-out, and asks for votes beforehand, as Kafka does \
-         from 4.0 on. Less than 1000 is not tried, nor another \
-         controller.quorum.election.timeout.ms.",
+        "The simulation ran Wavetank's store, configured to match Kafka's source between 3.9 and \
+         4.0: a heartbeat represents a fetch that waits 500 ms, and fsyncs block the thread that \
+         responds. The store starts an election up to 20% before the fetch timeout, and uses \
+         pre-vote, as Kafka does since 4.0. Fetch timeouts below 1000 ms are not tried, and \
+         controller.quorum.election.timeout.ms is not varied.",
     ],
 };
 
@@ -49,9 +52,10 @@ const fn timing(fetch: u64) -> Timing {
 
 fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
     match given.millis(&["fetch.timeout.ms", KEY], usual.election.min)? {
-        ..650 => {
-            Err(format!("an idle fetch takes {WAIT_MS} ms; a time-out below 650 ms cannot be run"))
-        }
+        ..650 => Err(format!(
+            "a fetch timeout below 650 ms cannot be simulated, because an idle fetch takes \
+                 {WAIT_MS} ms"
+        )),
         fetch => Ok(timing(fetch)),
     }
 }

@@ -1,7 +1,8 @@
-//! Our own store, as it is. Its advice is Raft's: section 5.6 of the paper wants the time that a broadcast
-//! takes, a sync included, an order of magnitude below the election time-out.
+//! Wavetank's own store, with no adjustments. Its advice is from section 5.6 of the Raft paper: the
+//! broadcast time, including an fsync, should be an order of magnitude below the election timeout.
 //!
-//! Left out: ranges of time-outs that are not as wide as their lower end, unless they are today's.
+//! Every candidate's election timeout is a range from T to 2T. Other ranges are run only if `--now`
+//! gives one.
 
 use host::unit::{Size, show, show_span};
 use kernel::profile::Hardware;
@@ -50,7 +51,8 @@ fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
     };
     if heartbeat >= least || least > most {
         return Err(
-            "the heartbeat has to be shorter than the election time-out, and a range to rise"
+            "the heartbeat interval must be shorter than the election timeout, and a range must \
+             be written as MIN..MAX"
                 .to_string(),
         );
     }
@@ -60,8 +62,8 @@ fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
 fn advice(machine: &Hardware) -> Advice {
     let broadcast = whole_ms(round_trip(machine, HALF) + sync(machine, HALF));
     let text = format!(
-        "The Raft paper (5.6) wants the election time-out an order of magnitude above a broadcast \
-         with its sync: {} ms at least.",
+        "The Raft paper (section 5.6) recommends an election timeout an order of magnitude above \
+         the broadcast time, including its fsync: here, at least {} ms.",
         10 * broadcast
     );
     Advice { text, timing: Some(timing(2 * broadcast, 10 * broadcast)) }

@@ -1,4 +1,4 @@
-//! What describes a system, and how its settings are read.
+//! The description of a system, and the parsing of its settings.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -9,27 +9,27 @@ use kernel::profile::Hardware;
 use kernel::changes::parse_setting;
 use kernel::error::Error;
 
-/// Election time-outs that are tried, in ms, as far as a system allows them.
+/// The election timeouts to try, in milliseconds. Each system uses those that it allows.
 pub const LADDER_MS: [u64; 20] = [
     50, 100, 150, 200, 300, 400, 500, 750, 1_000, 1_500, 2_000, 3_000, 4_000, 5_000, 7_500, 10_000,
     15_000, 20_000, 30_000, 50_000,
 ];
-/// No time-out that is typed is longer.
+/// The longest timeout that `--now` accepts.
 pub const TIMEOUT_MAX_MS: u64 = 120_000;
 
-/// How a Raft keeps time.
+/// The timing settings of a Raft implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Its unit of time.
+    /// The interval of the logical clock.
     pub tick: Duration,
-    /// Between two heartbeats.
+    /// The interval between heartbeats.
     pub heartbeat: Duration,
-    /// How long a follower waits.
+    /// The range of the election timeout.
     pub election: Span,
 }
 
 impl Timing {
-    /// Of milliseconds.
+    /// Creates a timing from values in milliseconds.
     pub const fn of(tick: u64, heartbeat: u64, [least, most]: [u64; 2]) -> Timing {
         let election = Span { min: Duration::from_millis(least), max: Duration::from_millis(most) };
         Timing {
@@ -39,8 +39,9 @@ impl Timing {
         }
     }
 
-    /// Ours for a system in which a leader is lost after a silence of exactly so many ms. Our followers have
-    /// to draw their time-outs, or they would all stand at once: from the last fifth, to err on the safe
+    /// Returns the store's timing for a system that loses its leader after exactly `timeout_ms`
+    /// without contact. The store's followers must randomise their timeouts, or they would all
+    /// start elections together. The range is 80% to 100% of `timeout_ms`, which errs on the safe
     /// side.
     pub fn at_the_latest(heartbeat: u64, silence: u64) -> Timing {
         Timing::of((silence / 200).max(1), heartbeat, [silence * 4 / 5, silence])
@@ -51,55 +52,56 @@ impl Timing {
     }
 }
 
-/// What a system's makers say of a machine.
+/// The recommendation of a system's developers for the given hardware.
 pub struct Advice {
-    /// Their rule, and where it stands.
+    /// Their rule, and its source.
     pub text: String,
-    /// The least that it allows here, if it gives a number.
+    /// The shortest timing that the rule allows, if the rule gives a number.
     pub timing: Option<Timing>,
 }
 
-/// A system.
+/// A system that `tune` can recommend settings for, such as etcd.
 #[derive(Debug)]
 pub struct System {
-    /// As `--for` names it.
+    /// The name that `--for` accepts.
     pub(crate) word: &'static str,
-    /// Its defaults.
+    /// The system's default timing.
     pub(crate) usual: Timing,
-    /// The longest value that it takes by default.
+    /// The largest value that the system accepts by default.
     pub(crate) value_max: Size,
-    /// Settings that it allows, by their election time-out.
+    /// Returns the settings to try, in ascending order of election timeout.
     pub(crate) candidates: fn() -> Vec<Timing>,
-    /// Reads `--now`; what is not said is as usual.
+    /// Parses `--now`. Its second argument has the defaults for settings that are not given.
     pub(super) read: fn(&mut Given, Timing) -> Result<Timing, String>,
-    /// What is set, for a table: names and values.
+    /// Returns the settings' names and values, for table columns.
     pub(crate) knobs: fn(Timing) -> Vec<(&'static str, String)>,
-    /// As its configuration has it.
+    /// Formats the settings in the syntax of the system's configuration.
     pub(crate) settings: fn(Timing) -> String,
-    /// The timing with which our store stands for it.
+    /// Converts the system's timing to the store's equivalent.
     pub(crate) ours: fn(Timing) -> Timing,
-    /// And the store's other settings.
+    /// The other store settings that make it resemble the system.
     pub(crate) config: &'static [(&'static str, &'static str)],
-    /// What its makers advise.
+    /// Returns the recommendation of the system's developers.
     pub(crate) advice: fn(&Hardware) -> Advice,
-    /// What stands in place of the time without a leader, if ours is not its.
+    /// If the store's time without a leader does not apply to the system, the explanation to print
+    /// instead.
     pub(crate) no_leader: Option<&'static str>,
-    /// What stands in place of the latency of writes.
+    /// If the store's write latency does not apply to the system, the explanation to print instead.
     pub(crate) writes: Option<&'static str>,
-    /// Which source was read, and what else differs.
+    /// Notes on the source that the configuration is based on, and on the remaining differences.
     pub(crate) differs: &'static [&'static str],
 }
 
 impl System {
-    /// The store's other settings, as lines of `[cluster.config]`.
+    /// Formats `store_config` as lines of `[cluster.config]`.
     pub(crate) fn config_lines(&self) -> String {
         self.config.iter().map(|(key, value)| format!("{key} = \"{value}\"\n")).collect()
     }
 
-    /// Today's settings, by what was typed.
+    /// Parses the current settings from `--now`.
     pub(crate) fn today(&self, now: &[(String, String)]) -> Result<Timing, Error> {
         let wrong = |why| Error::usage(format!("--now: {why}"));
-        // They may be flags, as etcd's are printed.
+        // Also accept space-separated flags, which is how etcd's settings are printed.
         let now: Vec<String> = now.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let left = now.iter().flat_map(|one| one.split(" --")).map(parse_setting);
         let left = left.collect::<Result<_, _>>().map_err(wrong)?;
@@ -111,7 +113,7 @@ impl System {
                 Err(wrong(format!("`{key}` is given twice")))
             }
             Some((key, _)) => Err(wrong(format!(
-                "{} has no `{key}`; it has {}",
+                "{} has no setting `{key}`; its settings are {}",
                 self.word,
                 given.known.join(", ")
             ))),
@@ -119,7 +121,7 @@ impl System {
     }
 }
 
-/// What was typed, as a system takes it.
+/// The settings from `--now`, which a system's parser takes one by one.
 #[derive(Debug)]
 pub struct Given {
     left: Vec<(String, String)>,
@@ -127,7 +129,7 @@ pub struct Given {
 }
 
 impl Given {
-    /// Key and value of a setting that has these names.
+    /// Removes the setting that has one of `names`, and returns its key and value.
     pub fn take(&mut self, names: &[&'static str]) -> Option<(String, String)> {
         self.known.extend(names);
         let at =
@@ -136,7 +138,7 @@ impl Given {
         Some((key, value.trim_matches('"').to_string()))
     }
 
-    /// A whole number.
+    /// Takes an integer setting, which must be in the range `allowed`.
     pub fn number(
         &mut self,
         name: &'static str,
@@ -145,11 +147,12 @@ impl Given {
         let Some((key, value)) = self.take(&[name]) else { return Ok(None) };
         let number = value.parse().ok().filter(|number| allowed.contains(number));
         number.map(Some).ok_or_else(|| {
-            format!("{key}: a whole number from {} to {}", allowed.start(), allowed.end())
+            format!("{key}: expected an integer from {} to {}", allowed.start(), allowed.end())
         })
     }
 
-    /// A time in ms; a bare number is that already, as etcd and Kafka have it.
+    /// Takes a duration setting, and returns it in milliseconds. A bare number means milliseconds,
+    /// as in etcd and Kafka.
     pub fn millis(&mut self, names: &[&'static str], usual: Duration) -> Result<u64, String> {
         let Some((key, value)) = self.take(names) else { return Ok(usual.as_millis() as u64) };
         millis(&value).map_err(|why| format!("{key}: {why}"))
@@ -162,10 +165,13 @@ pub fn millis(text: &str) -> Result<u64, String> {
     if Duration::from_millis(ms) == time && (1..=TIMEOUT_MAX_MS).contains(&ms) {
         return Ok(ms);
     }
-    Err(format!("whole milliseconds, from 1ms to {}", show(Duration::from_millis(TIMEOUT_MAX_MS))))
+    Err(format!(
+        "expected a whole number of milliseconds from 1ms to {}",
+        show(Duration::from_millis(TIMEOUT_MAX_MS))
+    ))
 }
 
-/// Whole milliseconds that are not less than this time, and one at least.
+/// Rounds `time` up to whole milliseconds, and to at least 1.
 pub fn whole_ms(time: Duration) -> u64 {
     (time.as_micros() as u64).div_ceil(1_000).max(1)
 }

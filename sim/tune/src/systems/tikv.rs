@@ -1,9 +1,10 @@
-//! TiKV 8 (`components/raftstore/src/store/config.rs`), whose Raft library is ours. It counts in ticks, and
-//! warns of any other number than 10 for an election: so it is the tick that is varied. The leader's lease
-//! has to end a tick before that. From 8.0 on the log is written by a thread of its own.
+//! TiKV 8 (`components/raftstore/src/store/config.rs`), which uses the same Raft library as the
+//! store. Its timeouts are in ticks, and it warns if the election timeout is not 10 ticks, so
+//! `tune` varies the tick interval. The leader's lease must end one tick before the election
+//! timeout. Since 8.0, a separate thread writes the log.
 //!
-//! Left out: `raft-min-election-timeout-ticks` and its upper end, with which far members are kept from
-//! leading.
+//! Not supported: `raft-min-election-timeout-ticks` and the corresponding maximum, which keep
+//! distant members from becoming leader.
 
 use host::unit::{Size, show};
 
@@ -27,22 +28,24 @@ pub const TIKV: System = System {
     ours: |timing| timing,
     config: &[("missed_ticks", "drop"), ("disk_patience", "1h")],
     advice: |_| Advice {
-        text: "TiDB's manual has no rule for it; for far data centres it gives the members there \
-               more ticks, so that they do not lead."
+        text: "TiDB's manual gives no rule for this timeout. It gives members in distant data \
+             centres more ticks, so that they do not become leader."
             .to_string(),
         timing: None,
     },
     no_leader: None,
     writes: Some(
-        "No number for writes: they go through RocksDB and transactions, which ours lack.",
+        "Write latency is not estimated. In TiKV, writes go through RocksDB and transactions, \
+         which the simulated store does not have.",
     ),
     differs: &[
-        "What ran is one group of our store, on TiKV's own Raft library, set up as the source of \
-         TiKV 8 reads: the log has a thread of its own, so a leader with a stalled disk keeps \
-         leading and answers nobody. Before 8.0 it had none.",
-        "TiKV has a group for each region. Each tick costs processor time for all that are awake, \
-         which is not run here, and so no tick below 100 ms is; one that hibernates notices a \
-         crash later. Shorten the lease on all members before the tick on any.",
+        "The simulation ran one group of Wavetank's store on TiKV's own Raft library, configured \
+         to match the source of TiKV 8: a separate thread writes the log, so a leader with a \
+         stalled disk stays leader but serves no requests. TiKV had no such thread before 8.0.",
+        "TiKV has one Raft group per region, and each tick costs CPU time for every active \
+         group. That is not simulated, so ticks below 100 ms are not tried. A hibernating group \
+         detects a crash later. Shorten the lease on all members before you shorten the tick on \
+         any.",
     ],
 };
 
@@ -67,12 +70,11 @@ fn read(given: &mut Given, usual: Timing) -> Result<Timing, String> {
     let heartbeat = given.number(HEARTBEAT, 1..=1_000)?.unwrap_or(2);
     let election = given.number(ELECTION, 2..=1_000)?.unwrap_or(10);
     if heartbeat >= election {
-        return Err("TiKV wants fewer ticks for a heartbeat than for an election".to_string());
+        return Err("TiKV requires fewer heartbeat ticks than election timeout ticks".to_string());
     }
     if tick > 10_000 || election * tick > TIMEOUT_MAX_MS {
         return Err(
-            "a tick of 10s, and an election time-out of 2min, are the most that can be run"
-                .to_string(),
+            "a tick above 10s or an election timeout above 2min cannot be simulated".to_string()
         );
     }
     Ok(timing(tick, heartbeat, election))

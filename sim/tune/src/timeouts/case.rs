@@ -1,8 +1,9 @@
-//! What is asked about: a system on a machine under a load, and what it is to live through. It becomes one
-//! scenario for each thing that is tried: calm, a crash of the leader, and each trouble. They are short, for
-//! writes are what costs: the load begins once there is a leader, and ends by its count soon after the fault.
+//! The input of a search: a system, its hardware, its load, and the disruptions that it must
+//! survive. Each test becomes one scenario: no faults (`calm`), a leader crash, and each
+//! disruption. The scenarios are short, because writes dominate the cost of a run. The workload
+//! starts once there is a leader, and its number of writes ends it soon after the fault.
 //!
-//! Left out: several troubles at once.
+//! Not modelled: several disruptions at the same time.
 
 use std::time::Duration;
 
@@ -16,41 +17,41 @@ use crate::machine::shape::{ALL, HALF};
 use crate::machine::{round_trip, sync};
 use crate::systems::{System, Timing};
 
-/// The store's client gives a connection half a second.
+/// The limit on the median round trip, because the store's client has a connect timeout of 500 ms.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(450);
 const SYNC_MAX: Duration = Duration::from_secs(1);
 const TROUBLES_MAX: usize = 16;
-/// Upper election time-outs in which a leader is found, whatever votes are split.
+/// The time allowed for electing a leader despite split votes, in maximum election timeouts.
 const ROUNDS: u32 = 12;
-/// The keys by which cells differ.
+/// The scenario keys that differ between a study's cells.
 pub const KEYS: [&str; 5] = ["heartbeat", "election_timeout", "tick", "boot", "duration"];
 
-/// A cluster.
+/// The cluster to find timeouts for.
 #[derive(Clone)]
 pub struct Case {
-    /// Whose code it stands for.
+    /// The system that the store is configured to resemble.
     pub system: &'static System,
-    /// Each of its machines.
+    /// The profile of every host.
     pub machine: Constants,
-    /// Its members and clients.
+    /// The cluster size and write load.
     pub load: Load,
-    /// The troubles that were named.
+    /// The disruptions given with `--survive`.
     pub survive: Vec<Trouble>,
 }
 
-/// What is tried.
+/// A condition under which settings are tested. Each has its own scenario.
 #[derive(Clone, Debug)]
 pub enum Test {
-    /// Nothing but the machine's own tails.
+    /// No faults, only the hosts' own tail latencies.
     Calm,
-    /// The leader dies.
+    /// The leader crashes.
     Crash,
-    /// The trouble at this place.
+    /// A disruption, with its index in [`Case::troubles`].
     Trouble(usize, Trouble),
 }
 
 impl Test {
-    /// The name of its scenario.
+    /// The name of the test's scenario.
     pub fn name(&self) -> String {
         match self {
             Test::Calm => "calm".to_string(),
@@ -61,60 +62,63 @@ impl Test {
 }
 
 impl Case {
-    /// Refuses what cannot be answered.
+    /// Rejects inputs that are outside the limits of the system or of the search.
     pub fn check(&self) -> Result<(), String> {
         let machine = &self.machine.hardware;
         let System { word, value_max, .. } = self.system;
         if self.load.value > *value_max {
             return Err(format!(
-                "--value: {word} takes {} at most, as it comes",
+                "--value: by default, {word} accepts values of at most {}",
                 show_size(*value_max)
             ));
         }
         if round_trip(machine, HALF) > ROUND_TRIP_MAX || sync(machine, HALF) > SYNC_MAX {
             let [trip, sync] = [ROUND_TRIP_MAX, SYNC_MAX].map(show);
             return Err(format!(
-                "a usual round trip may take {trip} at most, and a usual sync {sync}"
+                "the median round trip must be at most {trip}, and the median fsync at most {sync}"
             ));
         }
         if self.survive.len() > TROUBLES_MAX {
-            return Err(format!("--survive: {TROUBLES_MAX} at most"));
+            return Err(format!("--survive: at most {TROUBLES_MAX} disruptions are allowed"));
         }
         Ok(())
     }
 
-    /// Those that were named, and those that are assumed unless one of those covers them.
+    /// Returns the disruptions from `--survive`, followed by the default ones that none of those
+    /// covers.
     pub fn troubles(&self) -> Vec<Trouble> {
         let mut assumed = Trouble::of(&self.machine.hardware);
         assumed.retain(|one| !self.survive.iter().any(|named| named.covers(one)));
         [self.survive.clone(), assumed].concat()
     }
 
-    /// All that is tried: calm, a crash, then the troubles.
+    /// Returns all tests, in this order: no faults, a leader crash, then each disruption.
     pub fn tests(&self) -> Vec<Test> {
         let troubles =
             self.troubles().into_iter().enumerate().map(|(at, one)| Test::Trouble(at, one));
         [Test::Calm, Test::Crash].into_iter().chain(troubles).collect()
     }
 
-    /// Its clients.
+    /// The clients that produce the load on this hardware.
     pub fn clients(&self) -> Clients {
         self.load.clients(&self.machine.hardware)
     }
 
-    /// Cases that differ in one thing: a word for it, what it is, and the case.
+    /// Returns the variants for the sensitivity checks, each with one input changed, as
+    /// `(directory suffix, description, case)`.
     pub fn others(&self) -> Vec<(&'static str, String, Case)> {
         let on = |machine| Case { machine, ..self.clone() };
         let under = |load| Case { load, ..self.clone() };
         let twice = |one: Trouble| Trouble { lasts: 2 * one.lasts, ..one };
         let survive = self.troubles().into_iter().map(twice).collect();
-        let disk = self.machine.with_syncs("Four times as long.", |ns| 4 * ns);
-        let link = self.machine.with_links("25 ms longer.", |ns| ns + 25_000_000);
+        let disk = self.machine.with_syncs("Four times the original latency.", |ns| 4 * ns);
+        let link =
+            self.machine.with_links("The original latency plus 25 ms.", |ns| ns + 25_000_000);
         let value = Size(10 * self.load.value.0);
         let members = self.load.members + 2;
         let mut all = vec![
-            ("troubles", "troubles twice as long".to_string(), Case { survive, ..self.clone() }),
-            ("disk", "syncs 4 times as slow".to_string(), on(disk)),
+            ("troubles", "disruptions twice as long".to_string(), Case { survive, ..self.clone() }),
+            ("disk", "fsyncs 4 times as slow".to_string(), on(disk)),
             ("link", "round trip 50 ms longer".to_string(), on(link)),
             (
                 "values",
@@ -127,15 +131,17 @@ impl Case {
         all
     }
 
-    /// Names and texts of the profile and the scenarios.
+    /// Returns the name and text of the profile and of each scenario.
     pub fn files(&self) -> Vec<(String, String)> {
         let scenarios = self.tests().into_iter().map(|test| (test.name(), self.scenario(&test)));
-        let profile =
-            ("machine".to_string(), self.machine.text("The machine that `tune` was asked about."));
+        let profile = (
+            "machine".to_string(),
+            self.machine.text("The hardware that `tune` chose timeouts for."),
+        );
         [profile].into_iter().chain(scenarios).collect()
     }
 
-    /// After this time clients have found the leader, and are at their pace.
+    /// The time that clients need to find the leader and reach their steady rate.
     fn lead(&self) -> Duration {
         let machine = &self.machine.hardware;
         let found = 6 * round_trip(machine, HALF) + 3 * sync(machine, HALF);
@@ -153,7 +159,7 @@ impl Case {
             }
     }
 
-    /// The values of [`KEYS`] for these settings.
+    /// Returns the values of [`KEYS`] that run `test` with `timing`.
     pub fn cell(&self, test: &Test, timing: Timing) -> [String; 5] {
         let ours = (self.system.ours)(timing);
         let election = ROUNDS * ours.election.max + self.lead();
@@ -170,14 +176,12 @@ impl Case {
     fn scenario(&self, test: &Test) -> String {
         let when = show(self.lead());
         let (title, fault) = match test {
-            Test::Calm => {
-                ("Whether there is an election though nothing fails".to_string(), Vec::new())
-            }
-            Test::Crash => ("The leader dies".to_string(), vec![("kind", "crash".to_string())]),
+            Test::Calm => ("Checks for elections when nothing fails".to_string(), Vec::new()),
+            Test::Crash => ("The leader crashes".to_string(), vec![("kind", "crash".to_string())]),
             Test::Trouble(_, trouble) => {
                 let mut keys = vec![("kind", trouble.kind.clone()), ("lasts", show(trouble.lasts))];
                 keys.extend(trouble.keys.iter().map(|(key, value)| (key.as_str(), value.clone())));
-                (format!("Whether {trouble} brings an election"), keys)
+                (format!("Checks whether {trouble} causes an election"), keys)
             }
         };
         let mut text = format!("title = {}\nprofile = \"machine.toml\"\n\n", toml_string(&title));

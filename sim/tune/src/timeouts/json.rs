@@ -38,9 +38,9 @@ struct PriceJson<'a> {
     needless_per_month: SummaryJson,
     needless_calm_per_month: f64,
     write_p99_ms: Option<SummaryJson>,
-    /// The seeds that cost the leader, by scenario.
+    /// The seeds that had a needless election, by scenario.
     lost: BTreeMap<String, &'a [u64]>,
-    /// The command that reruns one of them.
+    /// The command that reruns one of the seeds in `lost`.
     again: Option<String>,
 }
 
@@ -66,7 +66,7 @@ struct MoveJson<'a> {
 }
 
 impl TuneResult {
-    /// The result as a line of JSON.
+    /// Formats the result as one line of JSON.
     pub fn json(&self) -> String {
         let answer = &self.answer;
         let system = self.case.system;

@@ -1,5 +1,6 @@
-//! The result of a search for people. Where the system's own code would give another figure than our store,
-//! what its source says is printed instead. Settings that do not hold come with a seed that shows it.
+//! Formats the output of `tune`. If a metric of the store does not apply to the chosen system, an
+//! explanation is printed in its place. Unstable settings come with a command that reproduces an
+//! election.
 
 use kernel::study::column::figure;
 use report::chart::plane::{Plane, Spot};
@@ -15,18 +16,20 @@ use super::search::{Answer, waited_ms};
 use super::trial::{Met, Price};
 use crate::machine::Load;
 
-/// Fewer calm runs have not seen enough of a tail for an interval.
+/// The minimum number of fault-free runs for a confidence interval. Fewer do not sample enough of
+/// the tail.
 const CALM_RUNS_SURE: usize = 8;
-const NO_LEADER: &str = "no leader after a crash, s";
-const NEEDLESS: &str = "needless elections a month";
+const NO_LEADER: &str = "time without a leader after a crash, s";
+const NEEDLESS: &str = "needless elections per month";
 
-/// To one digit.
+/// Formats `number` to one significant digit, with a leading `~`.
 fn roughly(number: f64) -> String {
     format!("~{}", format!("{number:.0e}").parse().unwrap_or(number))
 }
 
 impl TuneResult {
-    /// The result for people. `arguments` are those of this program that reproduce it.
+    /// Lays out the result for the terminal or an HTML report. `arguments` are the command-line
+    /// arguments that reproduce it.
     pub fn layout(&self, arguments: &str) -> Layout {
         let TuneResult { case, answer, .. } = self;
         let mut page = Layout::new(&format!("tune for {}", case.system.word));
@@ -36,27 +39,32 @@ impl TuneResult {
         page.lead(&self.machine.about(&case.machine.hardware));
         self.machine.guessed().inspect(|guessed| page.lead(guessed));
         page.section(const { head("recommended") }, self.recommended());
-        page.section(const { head("price") }, self.prices());
-        page.section(const { head("troubles") }, self.troubles());
-        let marks = "> recommended, t today, o holds, x does not, * does not but is on the front"
-            .to_string();
-        page.section(const { head("front") }, [Part::Plane(self.plane()), Part::Legend(marks)]);
+        page.section(const { head("trade-offs") }, self.prices());
+        page.section(const { head("disruptions") }, self.troubles());
+        let marks =
+            "> recommended, t current, o stable, x unstable, * unstable but on the Pareto front"
+                .to_string();
+        page.section(
+            const { head("Pareto front") },
+            [Part::Plane(self.plane()), Part::Legend(marks)],
+        );
         let moves = answer.moves.iter().map(|(change, price)| (change.clone(), price.as_ref()));
         let mut moves = self.rows(moves);
-        // One calm run says too little of a tail to hold two cases against each other.
+        // Drop the write latency column: a single fault-free run samples too little of the tail to
+        // compare two variants.
         if case.system.writes.is_none() {
             moves.iter_mut().for_each(|row| drop(row.pop()));
         }
         let moves = answer.best().map(|_| Part::Table(moves, 1));
-        page.section(const { head("what would move it") }, moves);
+        page.section(const { head("what would change it") }, moves);
         page.section(const { head("advice") }, self.advice());
         page.section(
-            const { head("what differs") },
+            const { head("model differences") },
             case.system.differs.iter().map(|said| Part::Text((*said).to_string())),
         );
         let all = answer.prices.iter().map(|price| (self.marks(price), Some(price)));
-        let marks =
-            "> recommended, t today, * on the front, x does not hold. This page is that of:";
+        let marks = "> recommended, t current, * on the Pareto front, x unstable. To reproduce this \
+             report:";
         let cells = [
             Part::Table(self.rows(all), 1),
             Part::Text(marks.to_string()),
@@ -72,44 +80,53 @@ impl TuneResult {
         let Some(best) = self.answer.best() else {
             let longest = self.answer.prices.last().unwrap_or(today);
             let mut parts =
-                vec![Part::Text("Nothing: no time-out that was tried holds.".to_string())];
-            parts.extend(self.why_not("The longest", longest));
+                vec![Part::Text("None of the timeouts that were tried is stable.".to_string())];
+            parts.extend(self.why_not("The longest timeout", longest));
             return parts;
         };
         let mut parts = vec![Part::Typed((system.settings)(best.timing))];
-        let by = if system.no_leader.is_none() { "quickest after a crash" } else { "shortest" };
+        let by = if system.no_leader.is_none() {
+            "fastest recovery from a crash"
+        } else {
+            "shortest timeout"
+        };
         parts.push(Part::Text(format!(
-            "The {by} of the settings that kept their leader through the troubles below, in every \
-             seed. There is no margin beyond those: name worse ones with --survive."
+            "This setting has the {by} among those that had no election in any seed under the \
+             disruptions below. There is no safety margin beyond those disruptions; add worse \
+             ones with --survive."
         )));
         if best.timing == today.timing {
-            parts.push(Part::Text("That is today's setting: keep it.".to_string()));
+            parts.push(Part::Text("This is your current setting, so keep it.".to_string()));
         } else if today.holds() {
             parts.push(Part::Text(
-                "Today's setting holds too: change it only if a crash costs you too much.".into(),
+                "Your current setting is also stable. Change it only if recovery from a crash is \
+                 too slow."
+                    .into(),
             ));
         }
-        parts.extend(self.why_not("Today's setting", today));
+        parts.extend(self.why_not("Your current setting", today));
         self.doubts(best).into_iter().map(Part::Text).chain(parts).collect()
     }
 
-    /// What has to be read before a recommendation.
+    /// Returns the warnings that are printed before the recommendation.
     fn doubts(&self, best: &Price) -> Vec<String> {
         let rate = self.case.clients().rate;
         let mut all = Vec::new();
         if !best.keeps_up {
             all.push(format!(
-                "This cluster does not keep up with {rate} writes a second; no time-out mends that."
+                "This cluster cannot sustain {rate} writes/s, and no timeout will fix that."
             ));
         } else if rate < self.case.load.rate {
             all.push(format!(
-                "Only {rate} writes a second were run: no more can be under way at once."
+                "The rate was lowered to {rate} writes/s, because the number of writes in flight \
+                 is limited."
             ));
         }
         if self.is_provisional() {
             all.push(format!(
-                "Do not use this yet: with fewer than {SEEDS_SURE} seeds, time-outs that are too \
-                 short often pass. Typed again it goes on; with --time 1h it uses all its seeds."
+                "Do not use this result yet: with fewer than {SEEDS_SURE} seeds, timeouts that \
+                 are too short often appear stable. Run the command again to add seeds, or use \
+                 --time 1h to run them all."
             ));
         }
         all
@@ -117,12 +134,13 @@ impl TuneResult {
 
     fn why_not(&self, who: &str, price: &Price) -> Vec<Part> {
         let told = |(what, again)| {
-            vec![Part::Text(format!("{who} loses its leader {what}:")), Part::Typed(again)]
+            vec![Part::Text(format!("{who} leads to an election {what}:")), Part::Typed(again)]
         };
         self.witness(price).map_or(Vec::new(), told)
     }
 
-    /// A table of settings with their prices; columns without a number are left out.
+    /// Builds a table of settings and their metrics. Metrics that are not estimated for this system
+    /// have no column.
     fn rows<'p>(&self, all: impl Iterator<Item = (String, Option<&'p Price>)>) -> Vec<Vec<String>> {
         let system = self.case.system;
         let line = |name: String, knobs: Vec<String>, figures: [String; 3]| {
@@ -134,7 +152,7 @@ impl TuneResult {
         let head = line(
             String::new(),
             names.collect(),
-            ["no leader s", "needless /month", "write p99 ms"].map(String::from),
+            ["no leader s", "needless elections/month", "write p99 ms"].map(String::from),
         );
         let one = |(name, price): (String, Option<&Price>)| {
             let Some(price) = price else {
@@ -162,14 +180,15 @@ impl TuneResult {
         [head].into_iter().chain(all.map(one)).collect()
     }
 
-    /// Recommended, today's and advised settings, as far as there are any.
+    /// Returns the recommended, current and advised settings with their labels, omitting any that
+    /// do not exist.
     fn named(&self) -> Vec<(&'static str, &Price)> {
         let Answer { today, advice, .. } = &self.answer;
-        let now = if self.today_is_default { "today (default)" } else { "today" };
+        let now = if self.today_is_default { "current (default)" } else { "current" };
         let all = [
             ("recommended", self.answer.best().map(|best| best.timing)),
             (now, Some(*today)),
-            ("by the book", advice.timing),
+            ("advised", advice.timing),
         ];
         all.into_iter()
             .filter_map(|(name, timing)| Some((name, self.answer.price(timing?))))
@@ -179,13 +198,17 @@ impl TuneResult {
     fn prices(&self) -> Vec<Part> {
         let named = self.named().into_iter().map(|(name, price)| (name.to_string(), Some(price)));
         let system = self.case.system;
-        let crash = system.no_leader.map_or(" No leader: after a crash.", |_| "");
-        let writes =
-            system.writes.map_or(" Writes: in calm runs, by clients a round trip away.", |_| "");
+        let crash =
+            system.no_leader.map_or(" Time without a leader is measured after a crash.", |_| "");
+        let writes = system.writes.map_or(
+            " Write latency is measured without faults, by clients one round trip away.",
+            |_| "",
+        );
         let told = format!(
-            "Means with 95 % intervals.{crash} Needless elections: from the troubles below; where \
-             none was seen, up to {} may have gone unseen. With ~: rough, from a few calm \
-             runs.{writes}",
+            "Values are means with 95% confidence intervals.{crash} Needless elections are \
+             estimated from the disruptions below; where none was observed, there may still be \
+             up to {} per month. A ~ marks a rough estimate from a few runs without \
+             faults.{writes}",
             figure(self.unseen_monthly())
         );
         let withheld = [system.no_leader, system.writes].into_iter().flatten();
@@ -197,11 +220,11 @@ impl TuneResult {
 
     fn troubles(&self) -> Vec<Part> {
         let named = self.named();
-        let mut rows = vec![row(["", "because", "a month"])];
+        let mut rows = vec![row(["", "reason", "per month"])];
         rows[0].extend(named.iter().map(|(name, _)| (*name).to_string()));
         for (at, test) in self.case.tests().iter().enumerate() {
             let mut line = match test {
-                Test::Calm => row(["none", "the machine's own tails", "-"]),
+                Test::Calm => row(["none", "the hosts' own tail latencies", "-"]),
                 Test::Crash => continue,
                 Test::Trouble(_, one) => row([&one.to_string(), one.why, &figure(one.monthly)]),
             };
@@ -212,9 +235,9 @@ impl TuneResult {
             line.extend(named.iter().map(|(_, price)| did(&price.met[at])));
             rows.push(line);
         }
-        let told = "Seeds in which an election followed, and how long no write was answered. How \
-                    often a trouble comes is assumed unless you say it: --survive 'disk_stall 1s \
-                    4/month'.";
+        let told = "Each cell shows the seeds that had an election, and how long no write was \
+             acknowledged. Frequencies are assumed unless you give them, as in --survive \
+             'disk_stall 1s 4/month'.";
         vec![Part::Table(rows, 2), Part::Text(told.to_string())]
     }
 
@@ -235,7 +258,7 @@ impl TuneResult {
             marks: self.marks(price),
             name: (self.case.system.settings)(price.timing),
         };
-        let across = if self.case.system.no_leader.is_none() { NO_LEADER } else { "time-out, s" };
+        let across = if self.case.system.no_leader.is_none() { NO_LEADER } else { "timeout, s" };
         Plane {
             names: [across, NEEDLESS].map(String::from),
             spots: self.answer.prices.iter().map(spot).collect(),
@@ -243,20 +266,21 @@ impl TuneResult {
     }
 
     fn advice(&self) -> Vec<Part> {
-        let mut parts = vec![Part::Text(format!("By the book: {}", self.answer.advice.text))];
+        let mut parts = vec![Part::Text(self.answer.advice.text.clone())];
         let Some(advised) = self.answer.advice.timing.map(|timing| self.answer.price(timing))
         else {
             return parts;
         };
         let Some(best) = self.answer.best().filter(|_| advised.holds()) else {
-            parts.extend(self.why_not("Here that is too little. It", advised));
+            parts.extend(self.why_not("That is too short here. It", advised));
             return parts;
         };
         match best.no_leader.as_ref().zip(advised.no_leader.as_ref()) {
             Some((ours, theirs)) if best.timing.election.min < advised.timing.election.min => {
                 let more = figure((theirs.mean - ours.mean) / 1e3);
                 parts.push(Part::Text(format!(
-                    "Agreed: that holds. Its margin costs {more} s more after each crash, as here:"
+                    "That setting is stable. Its margin adds {more} s without a leader after \
+                     each crash, as in this run:"
                 )));
                 parts.push(Part::Typed(self.again(
                     &Test::Crash,
@@ -264,7 +288,7 @@ impl TuneResult {
                     self.answer.seeds.start,
                 )));
             }
-            _ => parts.push(Part::Text("Agreed: that holds.".to_string())),
+            _ => parts.push(Part::Text("That setting is stable.".to_string())),
         }
         parts
     }

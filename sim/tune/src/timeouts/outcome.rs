@@ -11,7 +11,8 @@ use super::trial::Price;
 use crate::machine::MachineSpec;
 use crate::systems::Timing;
 
-/// This many seeds show, with 95% confidence, what happens in one seed of 20.
+/// The number of seeds needed to observe, with 95% confidence, an event that occurs in 1 seed
+/// in 20. With fewer, the result is provisional.
 pub const SEEDS_SURE: u64 = 60;
 
 /// The result of a search.
@@ -28,7 +29,7 @@ pub struct TuneResult {
 }
 
 impl TuneResult {
-    /// 0 if any settings hold.
+    /// Returns 0 if any setting is stable.
     pub fn exit_code(&self) -> i32 {
         if self.answer.best().is_some() { exit::OK } else { exit::NOT_SHOWN }
     }
@@ -37,13 +38,15 @@ impl TuneResult {
         self.answer.seeds.end - self.answer.seeds.start < SEEDS_SURE
     }
 
-    /// What cost these settings their leader most often, and the first seed of it.
+    /// Finds the test in which these settings had an election in the most seeds. Returns a phrase
+    /// that names the test, and the command that reruns the first such seed. Returns `None` if the
+    /// settings are stable.
     pub(super) fn witness(&self, price: &Price) -> Option<(String, String)> {
         let tests = self.case.tests();
         let (test, met) = tests.iter().zip(&price.met).max_by_key(|(_, met)| met.lost.len())?;
         let what = match test {
-            Test::Trouble(_, trouble) => format!("to {trouble}"),
-            _ => "without any trouble".to_string(),
+            Test::Trouble(_, trouble) => format!("under {trouble}"),
+            _ => "without any disruption".to_string(),
         };
         Some((what, self.again(test, price.timing, *met.lost.first()?)))
     }
@@ -55,7 +58,8 @@ impl TuneResult {
         format!("{} run {} --seed {seed} --set {}", self.program, quoted(&file), sets.join(" "))
     }
 
-    /// What the seeds cannot tell from no needless election at all, with 95 % confidence.
+    /// Returns the 95% upper confidence bound on needless elections per month, for settings that
+    /// had none in any seed.
     pub(super) fn unseen_monthly(&self) -> f64 {
         let share =
             1.0 - 0.05f64.powf(1.0 / (self.answer.seeds.end - self.answer.seeds.start) as f64);

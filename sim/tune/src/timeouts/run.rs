@@ -1,4 +1,4 @@
-//! A search from start to end: check the question, lock its directory, run the rounds.
+//! Drives a search: validates the inputs, locks their directory, and runs the rounds.
 
 use std::fs::File;
 use std::ops::Range;
@@ -25,30 +25,31 @@ use crate::systems::{System, Timing};
 /// The number of seeds in each round.
 const ROUNDS: [u64; 4] = [8, 32, 64, 100];
 
-/// What to find timeouts for.
+/// The inputs and options of a search for timeouts.
 #[derive(Clone, Debug)]
 pub struct TuneConfig {
-    /// The machines.
+    /// The hardware of the hosts.
     pub machine: MachineSpec,
-    /// The cluster and its writes.
+    /// The cluster size and write load.
     pub load: Load,
     /// The system whose settings are recommended.
     pub system: &'static System,
-    /// The current settings, where they differ from the system's defaults.
+    /// The current settings (`--now`), where they differ from the system's defaults.
     pub now: Vec<(String, String)>,
-    /// What the leader has to survive.
+    /// The disruptions that must not cause an election.
     pub survive: Vec<Trouble>,
     /// How long to refine the result. The first round always finishes.
     pub time: Duration,
-    /// A single round of these seeds, however long it takes.
+    /// If set, runs a single round with these seeds, and ignores `time`.
     pub seeds: Option<Range<u64>>,
     /// The number of worker processes.
     pub jobs: usize,
-    /// Where each question gets a subdirectory. The default is below [`Session::state`].
+    /// The parent directory, in which each distinct set of inputs gets a subdirectory. The default
+    /// is under [`Session::state`].
     pub directory: Option<PathBuf>,
 }
 
-/// A search whose question has been checked, and which holds the lock on its directory.
+/// A search whose inputs have been validated. It holds the lock on its directory.
 pub struct Tuner<'a> {
     session: &'a Session,
     config: TuneConfig,
@@ -59,7 +60,7 @@ pub struct Tuner<'a> {
 }
 
 impl<'a> Tuner<'a> {
-    /// Checks `config` and locks the question's directory.
+    /// Validates `config`, and locks the directory for its inputs.
     pub fn new(session: &'a Session, config: TuneConfig) -> Result<Tuner<'a>, Error> {
         has_node(session)?;
         let today = config.system.today(&config.now)?;
@@ -72,9 +73,10 @@ impl<'a> Tuner<'a> {
         };
         case.check().map_err(Error::usage)?;
         if config.seeds.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
-            return Err(Error::usage("--seeds: 100000 at most"));
+            return Err(Error::usage("--seeds: at most 100,000 seeds are allowed"));
         }
-        // Today's settings are one more cell: runs that were kept under others still count.
+        // The hash omits the current settings. They are only one more cell, so cached runs stay
+        // valid when they change.
         let files = short_hash(format!("{:?}", case.files()).as_bytes());
         let name = format!("{}-{}", config.system.word, &files[..8]);
         let dir = config.directory.clone().unwrap_or_else(|| session.state("tune")).join(name);
@@ -83,7 +85,8 @@ impl<'a> Tuner<'a> {
         Ok(Tuner { session, config, case, today, dir, _lock })
     }
 
-    /// Runs the rounds. Returns `None` if `stop` ended the search before the first was complete.
+    /// Runs the rounds. Returns `None` if `stop` interrupted the search before the first round was
+    /// complete.
     pub fn run(&self, stop: Stop<'_>) -> Result<Option<TuneResult>, Error> {
         let Tuner { session, config, case, dir, .. } = self;
         session.note(&format!("{}\n", config.machine.about(&case.machine.hardware)));
@@ -97,7 +100,7 @@ impl<'a> Tuner<'a> {
         }))
     }
 
-    /// The answer of the last complete round.
+    /// Runs rounds until the time is up, and returns the result of the last complete one.
     fn refine(&self, stop: Stop<'_>) -> Result<Option<Answer>, Error> {
         let Tuner { session, config, case, .. } = self;
         let rounds =
@@ -143,9 +146,9 @@ impl<'a> Tuner<'a> {
     }
 }
 
-/// A round in one line.
+/// Summarises a round in one line.
 fn line(case: &Case, answer: &Answer) -> String {
-    let told = answer.best().map_or("nothing holds".to_string(), |best| {
+    let told = answer.best().map_or("no stable setting".to_string(), |best| {
         (case.system.settings)(best.timing).replace('\n', "  ")
     });
     format!("seeds {:?}: {told}", answer.seeds)

@@ -1,11 +1,11 @@
-//! Which settings are tried. A system's candidates are a ladder of election time-outs. It is climbed until
-//! one holds, each rung first under two seeds, which is enough for most to fail; then the rungs around that
-//! one get rough prices. All seeds go to the best of them, to today's settings, and to those that the
-//! system's makers advise.
+//! Chooses which settings to try. A system's candidates are tried in ascending order of election
+//! timeout until one is stable. Each is first run with two seeds, which rejects most unstable ones.
+//! The candidates around the first stable one are then evaluated roughly, with a few seeds. Only
+//! the best of them, the current settings and the advised settings are run with all seeds.
 //!
-//! What would move the answer is the same climb in a case that differs in one thing, from the recommended
-//! rung on: each of those changes is for the worse. Five climbs would cost more than the answer, so they get
-//! a quarter of the seeds.
+//! The sensitivity checks repeat this search on variants with one input changed. Each change makes
+//! conditions worse, so they start at the recommended timeout. Five more searches would cost more
+//! than the main one, so they use a quarter of the seeds.
 
 use std::ops::Range;
 
@@ -15,32 +15,33 @@ use crate::machine::round_trip;
 use crate::machine::shape::HALF;
 use crate::systems::{Advice, Timing};
 
-/// Rungs on either side of the first that holds.
+/// How many timeouts to evaluate on each side of the first stable one.
 const AROUND: usize = 2;
 
-/// What a round of seeds came to.
+/// The result of one round of the search.
 pub struct Answer {
-    /// Its seeds.
+    /// The seeds that the round ran.
     pub seeds: Range<u64>,
-    /// All settings that have a price, by their election time-out.
+    /// All settings that were evaluated, in ascending order of election timeout.
     pub prices: Vec<Price>,
-    /// Today's settings.
+    /// The user's current settings.
     pub today: Timing,
-    /// What the system's makers say.
+    /// The recommendation of the system's developers.
     pub advice: Advice,
-    /// Changes, each with the settings that hold then.
+    /// The sensitivity checks: each variant's description, and its first stable settings, if any.
     pub moves: Vec<(String, Option<Price>)>,
 }
 
 impl Answer {
-    /// Of the settings that hold, those with the least time without a leader; where that has no number, those
-    /// with the shortest time-out.
+    /// Returns the stable settings with the shortest time without a leader. If that time is not
+    /// estimated for the system, returns those with the shortest timeout.
     pub fn best(&self) -> Option<&Price> {
         let holding = self.prices.iter().filter(|price| price.holds());
         holding.min_by(|a, b| waited_ms(a)[0].total_cmp(&waited_ms(b)[0]))
     }
 
-    /// The place of a price that is shown by name, and has not had all seeds.
+    /// Returns the index of an evaluation of the best, current or advised settings that has not yet
+    /// used all seeds.
     fn unconfirmed(&self) -> Option<usize> {
         let named = [self.best().map(|best| best.timing), Some(self.today), self.advice.timing];
         let all = (self.seeds.end - self.seeds.start) as usize;
@@ -49,12 +50,17 @@ impl Answer {
             .position(|price| named.contains(&Some(price.timing)) && price.needless.seeds < all)
     }
 
-    /// The price of today's or of advised settings.
+    /// Returns the evaluation of `timing`. Panics if there is none; the current and advised
+    /// settings always have one.
     pub fn price(&self, timing: Timing) -> &Price {
-        self.prices.iter().find(|price| price.timing == timing).expect("they were tried")
+        self.prices
+            .iter()
+            .find(|price| price.timing == timing)
+            .expect("these settings were evaluated")
     }
 
-    /// Whether no other settings are at least as good in both, and better in one.
+    /// Whether `evaluation` is on the Pareto front of recovery time and needless elections: no
+    /// other settings are at least as good in both, and better in one.
     pub fn is_on_front(&self, price: &Price) -> bool {
         let both = |price: &Price| [waited_ms(price)[0], price.monthly()[0]];
         let own = both(price);
@@ -66,19 +72,20 @@ impl Answer {
     }
 }
 
-/// What a crash costs, with its interval: the time without a leader, or else the time-out.
+/// Returns the recovery time after a crash as `[mean, lower bound, upper bound]`. This is the time
+/// without a leader, or the election timeout if that time is not estimated.
 pub fn waited_ms(price: &Price) -> [f64; 3] {
     let timeout = [price.timing.election.min.as_secs_f64() * 1e3; 3];
     price.no_leader.as_ref().map_or(timeout, |s| [s.mean, s.ci[0], s.ci[1]])
 }
 
-/// One round.
+/// Runs one round of the search.
 pub fn answer(bench: &Bench<'_>, case: &Case, today: Timing) -> Result<Answer, Halt> {
     bench.prepare(case)?;
     bench.vet(case)?;
     let machine = &case.machine.hardware;
     let mut ladder = (case.system.candidates)();
-    // Votes have to come back before the next election begins.
+    // Votes must arrive before the next election starts.
     ladder.retain(|timing| (case.system.ours)(*timing).election.min > round_trip(machine, HALF));
     let rungs: Vec<&[Timing]> = ladder.chunk_by(|a, b| a.election.min == b.election.min).collect();
     let first = climb(bench, case, &ladder)?;
@@ -93,7 +100,8 @@ pub fn answer(bench: &Bench<'_>, case: &Case, today: Timing) -> Result<Answer, H
     let prices = bench.rough().prices(case, &tried)?;
     let mut answer =
         Answer { seeds: bench.seeds.clone(), prices, today, advice, moves: Vec::new() };
-    // With all seeds the best may fail, and another one be the best.
+    // With all seeds, the best settings may turn out unstable. The next best then need all seeds
+    // too.
     while let Some(at) = answer.unconfirmed() {
         answer.prices[at] = bench.prices(case, &[answer.prices[at].timing])?.remove(0);
     }
@@ -112,7 +120,7 @@ pub fn answer(bench: &Bench<'_>, case: &Case, today: Timing) -> Result<Answer, H
     Ok(answer)
 }
 
-/// The first of these settings that holds.
+/// Returns the first of `candidates` that is stable.
 fn climb(bench: &Bench<'_>, case: &Case, ladder: &[Timing]) -> Result<Option<Timing>, Halt> {
     for timing in ladder {
         let holds = |seeds| bench.holds(case, *timing, seeds);

@@ -1,8 +1,8 @@
-//! What some settings come to in a case: each of its scenarios becomes a study whose cells are those
-//! settings, and what their seeds measured becomes a price. A run that has no clean end, for nobody was ever
-//! elected, counts as one that cost the leader.
+//! Evaluates settings for a case. Each of the case's scenarios becomes a study with one cell per
+//! setting, and the metrics of its seeds are combined into a [`Price`]. A run in which no leader is
+//! ever elected counts as unstable, like one with an election.
 //!
-//! Calm runs are long and alike, so they get an eighth of the seeds.
+//! Runs without faults are long and vary little, so they use an eighth of the seeds.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ use kernel::parallel::Stop;
 use kernel::session::Session;
 use kernel::study::{StudyConfig, StudyRunner};
 
-/// What is measured, in the order of `MEASURES`.
+/// The study's columns, in the order of `METRICS_TABLE`.
 #[derive(Clone, Copy)]
 enum Column {
     Reelections,
@@ -42,11 +42,11 @@ write_mean = "write_mean"
 write_p99 = "write_p99"
 "#;
 
-/// Why there is no answer.
+/// The reason why a round has no result.
 pub enum Halt {
-    /// Time is over, or a signal came.
+    /// The time is up, or a signal arrived.
     Stopped,
-    /// Something is wrong.
+    /// An error occurred.
     Failed(Error),
 }
 
@@ -56,66 +56,69 @@ impl From<Error> for Halt {
     }
 }
 
-/// What a trouble did.
+/// The result of one test with one setting.
 #[derive(Clone, Debug)]
 pub struct Met {
-    /// Seeds in which it cost the leader.
+    /// The seeds that had a needless election, or never had a leader.
     pub lost: Vec<u64>,
-    /// Of how many.
+    /// The number of seeds that were run.
     pub seeds: usize,
-    /// How long no write was acknowledged, ms.
+    /// The longest time without an acknowledged write, in milliseconds.
     pub no_ack: Option<Summary>,
 }
 
-/// What settings cost.
+/// The results of all tests for one setting.
 #[derive(Clone, Debug)]
 pub struct Price {
-    /// Which.
+    /// The setting that was evaluated.
     pub timing: Timing,
-    /// Time without a leader after a crash, ms.
+    /// The time without a leader after a crash, in milliseconds.
     pub no_leader: Option<Summary>,
-    /// Needless elections in a month, by troubles.
+    /// The needless elections per month that disruptions cause.
     pub needless: Summary,
-    /// And at the rate of calm runs, which are seconds long: an order of magnitude.
+    /// The needless elections per month without faults. It is extrapolated from runs of a few
+    /// seconds, so it is only an order of magnitude.
     pub needless_calm: f64,
-    /// Of calm runs, ms.
+    /// The p99 write latency without faults, in milliseconds.
     pub write_p99: Option<Summary>,
-    /// Whether writes were answered as fast as they were to come.
+    /// Whether the cluster sustained the requested write rate.
     pub keeps_up: bool,
-    /// Test by test; a crash costs the leader and is not counted.
+    /// The result of each test, in the order of [`Case::tests`]. The election after a crash does
+    /// not count as needless.
     pub met: Vec<Met>,
 }
 
 impl Price {
-    /// All needless elections of a month, and the ends of the troubles' interval.
+    /// Returns the total needless elections per month as `[mean, lower bound, upper bound]`. The
+    /// interval reflects only the disruptions.
     pub fn monthly(&self) -> [f64; 3] {
         [self.needless.mean, self.needless.ci[0], self.needless.ci[1]]
             .map(|n| n + self.needless_calm)
     }
 
-    /// Whether nothing cost the leader in any seed.
+    /// Whether no seed of any test had a needless election.
     pub fn holds(&self) -> bool {
         self.met.iter().all(|met| met.lost.is_empty())
     }
 }
 
-/// Where and how trials are run.
+/// Runs the studies of one case with a range of seeds.
 #[derive(Clone)]
 pub struct Bench<'a> {
-    /// All words.
+    /// The session, which has the registry and the scenario library.
     pub session: &'a Session,
-    /// The folder of one case.
+    /// The directory for the case's files.
     pub dir: PathBuf,
-    /// The seeds.
+    /// The seeds that each test runs.
     pub seeds: Range<u64>,
-    /// Worker processes.
+    /// The number of worker processes.
     pub jobs: usize,
-    /// Whether to start no more runs.
+    /// Returns true once no more runs should be started.
     pub stop: Stop<'a>,
 }
 
 impl Bench<'_> {
-    /// Writes the files of a case.
+    /// Writes the case's profile and scenarios.
     pub fn prepare(&self, case: &Case) -> Result<(), Error> {
         std::fs::create_dir_all(&self.dir).map_err(|why| Error::io(&self.dir, &why))?;
         let file = |name: &str| self.dir.join(format!("{name}.toml"));
@@ -125,7 +128,8 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// Refuses a named trouble that is no fault, or that does not strike: anything would live through it.
+    /// Rejects a `--survive` disruption that is not a valid fault, or that never fires, since any
+    /// setting would survive it.
     pub fn vet(&self, case: &Case) -> Result<(), Error> {
         let patient = (case.system.candidates)().pop().expect("there are candidates");
         for (at, trouble) in case.survive.iter().enumerate() {
@@ -146,19 +150,19 @@ impl Bench<'_> {
             };
             if is("fault.0.on", "each") && is("fault.0.others", "nodes") {
                 return Err(wrong(
-                    "it hits links between some members and the others, and `each` leaves no \
-                     others; without `on` it hits all links of the leader",
+                    "this fault affects the links between its targets and the other members, but \
+                     `on=each` leaves no others; omit `on` to affect all of the leader's links",
                 ));
             }
             let outcome = kernel::run::run(&scenario, self.session.registry, &Options::seed(0));
             if outcome.map_err(|why| wrong(&why))?.faults.iter().all(|fault| fault.fired == 0) {
-                return Err(wrong("it strikes nobody"));
+                return Err(wrong("the fault never fired, so it would test nothing"));
             }
         }
         Ok(())
     }
 
-    /// The same with one in so many of the seeds, and four at least.
+    /// Returns a runner with `1 / divisor` of the seeds, but at least four if there are that many.
     pub fn part(&self, of: u64) -> Bench<'_> {
         Bench {
             seeds: self.first((self.seeds.end - self.seeds.start).div_ceil(of).max(4)),
@@ -166,17 +170,17 @@ impl Bench<'_> {
         }
     }
 
-    /// The same with seeds enough for a picture.
+    /// Returns a runner with an eighth of the seeds, enough for a rough estimate.
     pub fn rough(&self) -> Bench<'_> {
         self.part(8)
     }
 
-    /// The first so many seeds.
+    /// Returns the first `count` seeds.
     fn first(&self, count: u64) -> Range<u64> {
         self.seeds.start..self.seeds.end.min(self.seeds.start.saturating_add(count))
     }
 
-    /// The seeds under which something is tried.
+    /// Returns the seeds to run for `test`.
     fn seeds_of(&self, test: &Test) -> Range<u64> {
         match test {
             Test::Calm => self.first((self.seeds.end - self.seeds.start).div_ceil(8)),
@@ -193,7 +197,8 @@ impl Bench<'_> {
     ) -> Result<Vec<Cell>, Halt> {
         let name = test.name();
         let mut text = format!(
-            "title = \"Time-outs in {name}\"\nscenario = \"{name}.toml\"\nseeds = \"{seeds:?}\"\n{MEASURES}"
+            "title = \"Timeouts in {name}\"\nscenario = \"{name}.toml\"\nseeds = \
+             \"{seeds:?}\"\n{MEASURES}"
         );
         text.extend(KEYS.map(|key| format!("\n[[param]]\nname = \"{key}\"\nkeys = [\"{key}\"]\n")));
         for timing in timings {
@@ -216,14 +221,14 @@ impl Bench<'_> {
         if result.exit_code != exit::OK {
             let program = self.session.registry.program();
             let file = host::text::quoted(&file.to_string_lossy());
-            let text = format!("runs failed; to see which: {program} study {file}");
+            let text = format!("some runs failed; to see which, run: {program} study {file}");
             return Err(Error::new(result.exit_code, text).into());
         }
         Ok(result.table.cells)
     }
 
-    /// Whether settings hold in the first so many seeds. It ends with the first test that says no, and tries
-    /// the longest trouble first.
+    /// Returns whether `timing` is stable in the first `seeds` seeds. Tries the longest disruption
+    /// first, and stops at the first test that has an election.
     pub fn holds(&self, case: &Case, timing: Timing, seeds: u64) -> Result<bool, Halt> {
         let mut tests = case.tests();
         let few = Bench { seeds: self.first(seeds), ..self.clone() };
@@ -244,8 +249,8 @@ impl Bench<'_> {
         Ok(true)
     }
 
-    /// The seeds of a cell with an election after the first leader, even if that one won it, or without any
-    /// leader.
+    /// Returns the seeds of `cell` that had an election after the first leader, even one that the
+    /// leader won, or that never had a leader.
     fn lost(&self, cell: &Cell) -> Vec<u64> {
         let any =
             |column: Column, at: usize| cell.values[column as usize][at].is_some_and(|n| n > 0.0);
@@ -253,7 +258,7 @@ impl Bench<'_> {
         (0..cell.values[0].len()).filter(lost).map(|at| self.seeds.start + at as u64).collect()
     }
 
-    /// The price of each of these settings.
+    /// Runs all tests for each of `timings`, and returns their evaluations.
     pub fn prices(&self, case: &Case, timings: &[Timing]) -> Result<Vec<Price>, Halt> {
         let tests = case.tests();
         let run = |test| self.run(case, test, timings, self.seeds_of(test));
@@ -269,7 +274,7 @@ impl Bench<'_> {
             };
             let met: Vec<Met> = tests.iter().zip(&tables).map(met).collect();
             let hourly = calm.mean(Column::Reelections as usize).unwrap_or(0.0);
-            // Where there was no leader to kill, nothing was measured.
+            // Skip the runs that had no leader to kill, which measured nothing.
             let outages =
                 crash.values[Column::NoLeader as usize].iter().flatten().filter(|ms| **ms > 0.0);
             let pace_ms = case.clients().pace.as_secs_f64() * 1e3;
@@ -290,8 +295,8 @@ impl Bench<'_> {
     }
 }
 
-/// Needless elections in a month, seed by seed: one each time a trouble comes that
-/// cost the leader in that seed.
+/// Estimates the needless elections per month. Each seed contributes the monthly frequencies of the
+/// disruptions that caused an election in it.
 fn monthly(seeds: &Range<u64>, troubles: &[Trouble], met: &[Met]) -> Summary {
     let of_seed = |seed: u64| {
         let lost =
@@ -306,7 +311,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_month_has_each_trouble_as_often_as_it_comes_and_wins() {
+    fn monthly_elections_are_frequency_times_fraction_of_unstable_seeds() {
         let troubles =
             ["pause 1s 8/month", "disk_stall 1s"].map(|text| Trouble::parse(text).unwrap());
         let met = [vec![5], vec![5, 6]].map(|lost| Met { lost, seeds: 4, no_ack: None });

@@ -1,10 +1,13 @@
-//! What a leader is to live through. Nobody can simulate a month, and no probe has seen one: needless
-//! elections come from what is rarer than that. So such troubles are named, each with how often it comes, and
-//! each is made to happen in every seed. Its elections in a month are that number times the share of seeds in
-//! which it cost the leader. That errs upwards: time-outs are drawn once a term, so a term that has lived
-//! through a trouble is likely to live through the same one again, and each seed has a new term.
+//! Disruptions: faults that must not cause an election.
 //!
-//! Three are assumed of any machine, once a day each, unless a worse one of that kind is named.
+//! Needless elections come from rare events, but a month is too long to simulate or to probe. So
+//! each disruption is listed with its frequency, and is injected in every seed. Its elections per
+//! month are that frequency times the fraction of seeds in which it caused an election. This
+//! overestimates: timeouts are sampled once per term, so a term that survived a disruption is
+//! likely to survive it again, while each seed has a new term.
+//!
+//! Three disruptions are assumed by default, each once a day. `--survive` replaces one by giving a
+//! longer one of the same kind.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,9 +19,9 @@ use crate::machine::load::parse_time_within;
 use crate::machine::shape::ALL;
 use crate::machine::{round_trip, sync};
 
-/// Days of a month.
+/// The length of a month in all estimates.
 pub const DAYS: f64 = 30.0;
-/// What a time is in a month.
+/// How many times each period occurs in a month.
 const PERIODS: [(&str, f64); 5] = [
     ("hour", 24.0 * DAYS),
     ("day", DAYS),
@@ -27,21 +30,21 @@ const PERIODS: [(&str, f64); 5] = [
     ("year", 1.0 / 12.0),
 ];
 const LASTS_MAX_MS: u64 = 60_000;
-/// Keys of a fault that are the search's to set.
+/// The fault keys that the search sets itself, and that the user may not set.
 const TAKEN: [&str; 5] = ["kind", "when", "lasts", "chance", "times"];
 
-/// A fault that is no failure.
+/// A temporary fault that must not cause an election, and how often it occurs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Trouble {
-    /// The fault's word.
+    /// The name of the fault.
     pub(crate) kind: String,
-    /// For how long.
+    /// The duration of the fault.
     pub(crate) lasts: Duration,
-    /// Its own keys, and `on`.
+    /// The fault's parameters, including `on`.
     pub(crate) keys: Vec<(String, String)>,
-    /// How often it comes in a month.
+    /// The number of occurrences per month.
     pub(crate) monthly: f64,
-    /// Why it is reckoned with.
+    /// The reason for including this disruption, which the output shows.
     pub(crate) why: &'static str,
 }
 
@@ -50,19 +53,17 @@ impl Trouble {
         Trouble { kind: kind.to_string(), lasts, keys: Vec::new(), monthly: DAYS, why }
     }
 
-    /// Takes `FAULT TIME`, and after that `N/month` and `KEY=VALUE` in any order.
+    /// Parses `FAULT TIME`, optionally followed by `N/month` and `KEY=VALUE` in any order.
     pub fn parse(text: &str) -> Result<Trouble, String> {
         let mut words = text.split_whitespace();
         let (Some(kind), Some(lasts)) = (words.next(), words.next()) else {
-            return Err(
-                "write a fault and how long it lasts, in quotes: 'disk_stall 1s'".to_string()
-            );
+            return Err("expected a fault and its duration, in quotes: 'disk_stall 1s'".to_string());
         };
         let plain = |word: &str| {
             !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || c == '_')
         };
         if !plain(kind) {
-            return Err(format!("`{kind}` is not the word of a fault; `list` names them"));
+            return Err(format!("`{kind}` is not a fault name; run `list` to see the faults"));
         }
         let mut trouble =
             Trouble::daily(kind, parse_time_within(lasts, 1, LASTS_MAX_MS)?, "--survive");
@@ -73,7 +74,8 @@ impl Trouble {
                 }
                 _ => {
                     let neither = format!(
-                        "`{word}` is neither a key of the fault nor how often: 2/day, 4/month"
+                        "`{word}` is neither a parameter of the fault (KEY=VALUE) nor a \
+                         frequency such as 2/day or 4/month"
                     );
                     trouble.monthly = monthly(word).ok_or(neither)?;
                 }
@@ -82,22 +84,22 @@ impl Trouble {
         Ok(trouble)
     }
 
-    /// Whether who lives through this one lives through the other.
+    /// Whether surviving `self` implies surviving `other`.
     pub(crate) fn covers(&self, other: &Trouble) -> bool {
         self.kind == other.kind && self.keys == other.keys && self.lasts >= other.lasts
     }
 
-    /// Those that are assumed of a machine.
+    /// Returns the default disruptions for the given hardware.
     pub(crate) fn of(machine: &Hardware) -> Vec<Trouble> {
         let late = Duration::from_nanos(machine.timer_lateness.at_ppm(u64::from(ALL)));
         let all = [
-            ("disk_stall", 2 * sync(machine, ALL), "twice the worst sync"),
+            ("disk_stall", 2 * sync(machine, ALL), "twice the slowest fsync"),
             (
                 "link_holds",
                 machine.link_retransmit + round_trip(machine, ALL),
-                "packets are lost, and sent again",
+                "one TCP retransmission",
             ),
-            ("pause", 2 * late, "twice the latest timer"),
+            ("pause", 2 * late, "twice the largest timer delay"),
         ];
         let whole = all.map(|(kind, lasts, why)| {
             Trouble::daily(
@@ -130,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trouble_is_a_fault_a_time_and_how_often() {
+    fn disruption_has_a_fault_a_duration_and_a_frequency() {
         let slow = Trouble::parse("link_slow 2s 2/day bandwidth=1MB/s").unwrap();
         assert_eq!(
             (slow.to_string().as_str(), slow.monthly),
@@ -145,7 +147,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_reads_the_same(text in "[a-c_]{1,3} [0-9]{1,3}m?s( [a-c=/1é]{1,5}){0,2}") {
+        fn display_round_trips_through_parse(text in "[a-c_]{1,3} [0-9]{1,3}m?s( [a-c=/1é]{1,5}){0,2}") {
             if let Ok(trouble) = Trouble::parse(&text) {
                 prop_assert_eq!(Trouble::parse(&trouble.to_string()), Ok(trouble));
             }

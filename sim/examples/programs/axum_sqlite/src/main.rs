@@ -1,6 +1,6 @@
-//! Keeps orders in one SQLite file: `PUT /KEY` stores its body, `GET /KEY` answers it. The arguments are the
-//! database's journal_mode and its synchronous setting, so that a storm can compare them.
-//! Left out: everything that an order is beside its text.
+//! Stores orders in one SQLite file: `PUT /KEY` stores the request body, and `GET /KEY` returns it.
+//! An order is only an opaque value. The two arguments are SQLite's `journal_mode` and
+//! `synchronous` settings, so that storms can compare them.
 
 use axum::body::Bytes;
 use axum::extract::{Path, State};
