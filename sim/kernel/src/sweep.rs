@@ -41,14 +41,14 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Every finished seed is stored at once, so running an interrupted sweep again continues it, with the same
-//! result as an uninterrupted one. Every seed that fails, and one in twenty of the others, is run twice and
-//! counts as finished only after its second run. The scenario's [kept plans](crate::kept) are replayed
-//! first; one that still fails fails the sweep.
+//! Each result is stored as soon as its seed finishes. Running an interrupted sweep again resumes
+//! it, with the same result as an uninterrupted one. Every failing seed, and one in twenty of the
+//! others, is run twice and only counts as finished after its second run. The scenario's [saved
+//! plans](crate::kept) are replayed first, and the sweep fails if one of them still fails.
 //!
-//! Seeds run on threads unless [`Workers::isolation`] asks for processes, as the command line does.
+//! Seeds run on threads unless [`Workers::isolation`] selects processes, as the command line does.
 
-// For the other crates of this workspace.
+// Public only for the other crates of this workspace.
 #[doc(hidden)]
 pub mod batch;
 mod commands;

@@ -1,6 +1,6 @@
 //! Text helpers for diagnostics and generated files.
 
-/// The first `chars_max` characters of a text, and an ellipsis if it has more.
+/// Truncates `text` to `chars_max` characters, and appends an ellipsis if it was longer.
 pub fn clipped(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -8,7 +8,7 @@ pub fn clipped(text: &str, chars_max: usize) -> String {
     }
 }
 
-/// `1234567` as `1 234 567`.
+/// Formats a number with spaces as thousands separators: `1 234 567`.
 pub fn grouped(n: u64) -> String {
     let digits = n.to_string();
     let mut out = String::new();
@@ -21,7 +21,7 @@ pub fn grouped(n: u64) -> String {
     out
 }
 
-/// The text as a quoted TOML string, which is a JSON string except that DEL is escaped too.
+/// Quotes `text` as a TOML string, which is a JSON string except that DEL is escaped too.
 pub fn toml_string(text: &str) -> String {
     serde_json::Value::from(text).to_string().replace('\u{7f}', "\\u007f")
 }

@@ -1,5 +1,5 @@
-//! The tour: the scenarios with `[shows] tour = N`, in the order of N, each beside its cure. All runs use one
-//! seed and share the CPUs.
+//! The tour runs the scenarios that have `[shows] tour = N`, in order of N, each next to its fix.
+//! All runs use the same seed and run in parallel.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::parallel::{self, Stop};
 use crate::session::Session;
 
-/// The storms of the tour; there is at least one.
+/// The scenarios of the tour, each with its fix. There is at least one.
 pub struct Tour {
     storms: Vec<(Arc<Scenario>, Option<Arc<Scenario>>)>,
 }
@@ -22,16 +22,16 @@ pub struct Tour {
 pub struct TourResult {
     /// The seed of all runs.
     pub seed: u64,
-    /// The storms in their order; there is at least one.
+    /// The result of each scenario and its fix, in tour order. There is at least one.
     pub storms: Vec<StormResult>,
 }
 
-/// The run of a storm, and that of its cure.
+/// The runs of one scenario of the tour and of its fix.
 #[non_exhaustive]
 pub struct StormResult {
-    /// The scenario that shows a failure.
+    /// The run of the scenario that shows a failure.
     pub storm: TourRun,
-    /// The scenario that fixes it, if there is one.
+    /// The run of the scenario that fixes the failure, if there is one.
     pub cure: Option<TourRun>,
 }
 
@@ -40,12 +40,12 @@ pub struct StormResult {
 pub struct TourRun {
     /// The scenario.
     pub scenario: Arc<Scenario>,
-    /// Its outcome.
+    /// The outcome of the run.
     pub outcome: Outcome,
 }
 
 impl Tour {
-    /// Loads the tour; it is an error if no scenario belongs to it.
+    /// Loads the tour. Fails if no scenario belongs to it.
     pub fn load(session: &Session) -> Result<Tour, Error> {
         let mut storms = Vec::new();
         for name in session.library.scenario_names() {
@@ -59,8 +59,8 @@ impl Tour {
         if storms.is_empty() {
             let folder = session.registry.home();
             let text = format!(
-                "there is no tour: no scenario of {folder}/scenarios has `[shows] tour = 1`; `{} list` \
-                 names them",
+                "there is no tour: no scenario in {folder}/scenarios has `[shows] tour = 1`; run \
+                 `{} list` to see the scenarios",
                 session.registry.program()
             );
             return Err(Error::usage(text));
@@ -77,8 +77,8 @@ impl Tour {
         self.storms.iter().flat_map(|(storm, cure)| std::iter::once(storm).chain(cure))
     }
 
-    /// Runs the tour; `None` if `stop` prevented a run. Only the first storm is traced, at `first_trace`.
-    /// `progress` receives the numbers of finished and of failed runs.
+    /// Runs the tour. Returns `None` if `stop` prevented a run. Only the first scenario is traced,
+    /// at the level `first_trace`. `progress` receives the numbers of finished and failed runs.
     pub fn run(
         &self,
         session: &Session,
@@ -110,7 +110,7 @@ impl Tour {
 }
 
 impl TourResult {
-    /// The exit code of the first run that has one other than 0.
+    /// The first nonzero exit code of the runs, or 0.
     pub fn exit_code(&self) -> i32 {
         let runs = self.storms.iter().flat_map(|s| std::iter::once(&s.storm).chain(&s.cure));
         runs.map(|run| run.outcome.exit_code()).find(|code| *code != exit::OK).unwrap_or(exit::OK)

@@ -12,19 +12,19 @@ use crate::error::Error;
 use crate::files::write_atomically;
 use crate::json;
 
-/// An [`Entry`] as it is written in JSON.
+/// The JSON representation of an [`Entry`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TraceLine {
     n: u64,
     at_ns: u64,
     host: String,
     text: String,
-    /// In hexadecimal.
+    /// The digest after this entry, in hexadecimal.
     state: String,
 }
 
 impl TraceLine {
-    /// The line of this entry.
+    /// Converts an entry to its JSON representation.
     pub fn of(entry: &Entry) -> TraceLine {
         TraceLine {
             n: entry.number,
@@ -35,7 +35,7 @@ impl TraceLine {
         }
     }
 
-    /// `None` if the state is not a hexadecimal number.
+    /// Converts the line back to an entry. Returns `None` if `state` is not a hexadecimal number.
     pub(crate) fn into_entry(self) -> Option<Entry> {
         let state = u128::from_str_radix(&self.state, 16).ok()?;
         Some(Entry { number: self.n, at: self.at_ns, host: self.host, text: self.text, state })
@@ -56,13 +56,13 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, Error> {
     for (i, line) in lines.enumerate() {
         let line = line.map_err(|e| Error::input(path, &e))?;
         let Some(entry) = parse(&line) else {
-            let text = format!("{}:{}: not a line of a trace file", path.display(), i + 1);
+            let text = format!("{}:{}: not a valid trace entry", path.display(), i + 1);
             return Err(Error::data(text));
         };
         entries.push(entry);
     }
     if entries.is_empty() {
-        return Err(Error::data(format!("{}: holds no entry", path.display())));
+        return Err(Error::data(format!("{}: the trace file is empty", path.display())));
     }
     Ok(entries)
 }
@@ -79,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_entry_survives_its_file(
+        fn entry_round_trips_through_json(
             number: u64, at: u64, host in ".{0,9}", text in ".{0,40}", state: u128,
         ) {
             let one = Entry { number, at, host, text, state };

@@ -1,7 +1,7 @@
 //! Checks that a seed always produces the same run.
 //!
 //! [`verify`] runs a seed twice in this process and once in a perturbed child process, which calls
-//! [`witness`]. [`compare`] and [`part`] compare any two runs.
+//! [`witness`]. [`compare`] and [`find_divergence`] compare any two runs.
 
 mod compare;
 mod run;

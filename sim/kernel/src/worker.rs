@@ -1,7 +1,8 @@
-//! Worker processes, which keep a seed that aborts, overflows its stack or hangs from ending a sweep or study.
+//! Worker processes isolate seeds, so that an abort, a stack overflow or a hang does not end the
+//! sweep or study.
 //!
-//! `fleet` hands tasks to workers and retries seeds, `process` is one worker as its parent sees it, and
-//! `child` is what the worker itself does.
+//! `pool` distributes tasks to workers and retries seeds, `process` is the parent's handle to one
+//! worker, and `child` is the code that runs in the worker.
 
 pub mod child;
 mod fleet;

@@ -1,8 +1,10 @@
-//! What a study measures in a run: a measure, as it is or for each hour or second of the load's virtual
-//! time. A column has a name of its own, so that one measure may stand in a study twice.
+//! A column of a study: a metric, optionally divided by the virtual time of the load phase to give
+//! a rate per hour or per second. Columns are named separately from metrics, so a study can use one
+//! metric twice.
 //!
-//! Numbers are shown with three significant digits: more would be read as more than seeds can tell. Left
-//! out: arithmetic between measures; what is worth printing is worth a measure of its own.
+//! Numbers are shown with three significant digits, because more would overstate their precision.
+//!
+//! Not supported: arithmetic between metrics. Define a new metric instead.
 
 use seed::Time;
 use seed::check::Unit;
@@ -10,44 +12,48 @@ use seed::check::Unit;
 /// A second in nanoseconds.
 const SECOND: f64 = 1e9;
 
-/// Time that a count is divided by.
+/// The time unit of a rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Per {
-    /// An hour of virtual load.
+    /// Per hour of virtual time in the load phase.
     Hour,
-    /// A second of virtual load.
+    /// Per second of virtual time in the load phase.
     Second,
 }
 
 /// A column of a study's table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
-    /// As printed.
+    /// The column's heading.
     pub name: String,
-    /// The measure's word.
+    /// The name of the metric.
     pub word: String,
-    /// What it is divided by.
+    /// The time unit, if the column is a rate.
     pub per: Option<Per>,
 }
 
-/// What a run measured: in the unit's smallest part, as [`seed::check::Measure`] has it.
+/// A metric's raw value in one run, and its unit. The value is an integer such as nanoseconds or
+/// bytes, as in [`seed::check::Measure`].
 pub type Datum = (u64, Unit);
 
 impl Column {
-    /// `WORD`, `WORD / hour` or `WORD / second`.
+    /// Parses `METRIC`, `METRIC / hour` or `METRIC / second`.
     pub fn parse(name: &str, text: &str) -> Result<Column, String> {
         let (word, per) = match text.split_once('/') {
             None => (text.trim(), None),
             Some((word, per)) => match per.trim() {
                 "hour" => (word.trim(), Some(Per::Hour)),
                 "second" => (word.trim(), Some(Per::Second)),
-                other => return Err(format!("`/ {other}` is neither `/ hour` nor `/ second`")),
+                other => {
+                    return Err(format!("unknown rate `/ {other}`; use `/ hour` or `/ second`"));
+                }
             },
         };
         Ok(Column { name: name.to_string(), word: word.to_string(), per })
     }
 
-    /// The run's number in the column's unit; `None` where there was no load to divide by.
+    /// Converts a raw value to the column's unit. Returns `None` for a rate if the `load` duration
+    /// is zero.
     pub fn number(&self, (value, unit): Datum, load: Time) -> Option<f64> {
         let number = seed::check::Measure { name: "", value, unit }.number();
         match self.per {
@@ -58,7 +64,7 @@ impl Column {
         }
     }
 
-    /// The column's unit, as JSON names it.
+    /// The name of the column's unit in JSON output, such as `ms` or `1/h`.
     pub fn unit(&self, unit: Unit) -> String {
         let per = match self.per {
             None => return unit.word().to_string(),
@@ -69,13 +75,14 @@ impl Column {
         format!("{word}/{per}")
     }
 
-    /// Its name in a sentence.
+    /// The column's name with spaces instead of underscores, for use in a sentence.
     pub fn spoken(&self) -> String {
         self.name.replace('_', " ")
     }
 }
 
-/// A number with three significant digits, without a unit; nothing that is rounded away has a sign.
+/// Formats a number with three significant digits and no unit. A number that rounds to zero has no
+/// sign.
 pub fn figure(value: f64) -> String {
     let size = value.abs();
     match size {
@@ -88,7 +95,8 @@ pub fn figure(value: f64) -> String {
     }
 }
 
-/// The unit in which numbers of a JSON unit are shown, and what they are divided by.
+/// Chooses a display unit for values up to `greatest` in the given JSON `unit`. Returns the unit's
+/// name and the divisor that converts to it.
 pub fn shown_in(unit: &str, greatest: f64) -> (String, f64) {
     if unit.starts_with("ms/") && greatest >= 1e3 {
         return (unit.replacen("ms", "s", 1), 1e3);

@@ -13,29 +13,29 @@ use crate::parallel::jobs;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct StudyConfig {
-    /// The study, and the changes to its file.
+    /// The study, and the overrides of its file.
     pub spec: StudySpec,
-    /// The seeds of every cell. The default is the study's.
+    /// The seeds that every cell runs. The default is the range in the study file.
     pub seeds: Option<Range<u64>>,
     /// The number of worker processes. The default is one for each CPU.
     pub jobs: usize,
-    /// The memory that a worker process may hold. The default is 4 GiB.
+    /// The memory limit of a worker process. The default is 4 GiB.
     pub memory: Size,
-    /// The wall time that a seed may take. The default is 60 s.
+    /// The wall time limit of a seed. The default is 60 s.
     pub seed_timeout: Duration,
     /// Where runs are stored. The default is below [`Session::state`](crate::session::Session::state).
     pub directory: Option<PathBuf>,
-    /// Whether to drop the runs of another build from `directory`, which is refused otherwise. They are always
-    /// dropped from the default directory.
+    /// Whether to discard results from a different build in `directory`; otherwise they cause an
+    /// error. In the default directory they are always discarded.
     pub replace_foreign: bool,
-    /// Whether to drop all stored runs.
+    /// Whether to discard all stored results before running.
     pub fresh: bool,
-    /// Whether to leave out the notes on how many runs were stored and how long the rest took.
+    /// Whether to suppress the messages about the number of stored runs and the elapsed time.
     pub quiet: bool,
 }
 
 impl StudyConfig {
-    /// The study of this name or path, as its file has it.
+    /// Returns the default options for the study with this name or path.
     pub fn new(study: &str) -> StudyConfig {
         StudyConfig {
             spec: StudySpec::new(study),

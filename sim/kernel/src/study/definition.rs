@@ -1,4 +1,4 @@
-//! What a study file says.
+//! The parsed contents of a study file.
 
 use std::ops::Range;
 
@@ -10,88 +10,91 @@ use seed::scenario::Compare;
 /// A study, ready to be run.
 #[derive(Clone, Debug)]
 pub struct Study {
-    /// The file's name without ending.
+    /// The file name without its extension.
     pub name: String,
-    /// One line.
+    /// A one-line title.
     pub title: String,
-    /// What is asked and why.
+    /// The question that the study answers, and why it matters.
     pub about: String,
-    /// The scenario that all cells begin with.
+    /// The base scenario of all cells.
     pub scenario: String,
-    /// `file:line:column` of its name.
+    /// The `file:line:column` of the `scenario` key.
     pub place: String,
-    /// Every cell runs these, unless others are asked for.
+    /// The default seeds of every cell.
     pub seeds: Range<u64>,
-    /// Whether `update-results` runs it; one that takes long is only run by name, and else its inputs
-    /// compared.
+    /// Whether `update-results` runs the study by default. A slow study is only run when it is
+    /// named; otherwise only its inputs are compared.
     pub blessed: bool,
-    /// Keys that all cells set, and their values.
+    /// The scenario keys and values that are set in every cell.
     pub sets: Vec<(String, String)>,
-    /// `file:line:column` of those.
+    /// The `file:line:column` of the `set` key.
     pub sets_place: String,
-    /// What cells differ by, in order.
+    /// The parameters that vary between cells, in order.
     pub params: Vec<Param>,
-    /// Which cells there are.
+    /// How the cells are enumerated.
     pub design: Design,
-    /// What is measured, in order.
+    /// The columns of the result table, in order.
     pub columns: Vec<Column>,
-    /// Bounds that a cell must keep to be recommended.
+    /// Bounds that a cell must meet to be recommended.
     pub constraints: Vec<Constraint>,
-    /// Columns that are to be small, for the Pareto front; none: no front.
+    /// The indices of the columns that the Pareto front minimises. If empty, no front is computed.
     pub minimise: Vec<usize>,
-    /// What decides.
+    /// How the recommended cell is chosen.
     pub recommend: Option<Recommend>,
-    /// The bound of which is asked what decides it.
+    /// The bound of `[turns]`. The study reports which parameters decide whether it is met.
     pub turns: Option<Constraint>,
-    /// What is drawn.
+    /// The heat map to draw.
     pub map: Option<Map>,
 }
 
 /// A bound on a column's mean.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Constraint {
-    /// As written.
+    /// The constraint as written in the file.
     pub text: String,
-    /// The column.
+    /// The index of the column.
     pub column: usize,
-    /// How the mean compares to the bound.
+    /// The comparison between the mean and the bound.
     pub compare: Compare,
     /// The bound, in the unit that is printed: ms, bytes, and so on.
     pub bound: f64,
-    /// What the bound is written in: a time, a size, or neither.
+    /// The unit that the bound was written in: a time, a size, or `None` for a plain number.
     pub unit: Option<Unit>,
 }
 
-/// What decides among the cells that keep the constraints.
+/// How to choose the recommended cell among those that meet the constraints.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recommend {
-    /// Parameters for each of whose values one cell is recommended; none: one cell of all.
+    /// The indices of the parameters to group cells by. One cell is recommended per group; if
+    /// empty, all cells form one group.
     pub by: Vec<usize>,
-    /// The column whose mean is to be least.
+    /// The index of the column whose mean is minimised.
     pub minimise: usize,
-    /// Cells to compare with: values by parameter; where one is not named it is the recommended cell's.
+    /// The baseline cells to compare with, each as one value per parameter. `None` stands for the
+    /// recommended cell's value.
     pub against: Vec<Vec<Option<String>>>,
-    /// The column in which the step from there to the recommended cell is paid.
+    /// The index of the column that shows the cost of moving from a baseline to the recommended
+    /// cell.
     pub price: Option<usize>,
-    /// The column that it lowers.
+    /// The index of the column that moving from a baseline to the recommended cell should reduce.
     pub gain: Option<usize>,
 }
 
-/// What is drawn: one panel for each combination of the parameters that are neither x nor y.
+/// A heat map, with one panel for each combination of the parameters other than `x` and `y`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Map {
-    /// The parameter that goes to the right.
+    /// The index of the parameter on the horizontal axis.
     pub x: usize,
-    /// The parameter that goes down.
+    /// The index of the parameter on the vertical axis, from top to bottom.
     pub y: usize,
-    /// The columns that give the colour, each in a map of its own.
+    /// The indices of the columns that determine the colour. Each gets a separate map.
     pub columns: Vec<usize>,
-    /// Whether colours follow the logarithm.
+    /// Whether the colour scale is logarithmic.
     pub log: bool,
 }
 
 impl Constraint {
-    /// Whether a mean keeps the bound.
+    /// Returns whether `mean` meets the bound.
     pub fn holds(&self, mean: f64) -> bool {
         match self.compare {
             Compare::AtMost => mean <= self.bound,
@@ -102,17 +105,19 @@ impl Constraint {
 }
 
 impl Study {
-    /// The place of a parameter.
+    /// Returns the index of the parameter with this name.
     pub fn param(&self, name: &str) -> Option<usize> {
         self.params.iter().position(|p| p.name == name)
     }
 
-    /// Values of all parameters, cell by cell; a parameter that is fixed has that value alone.
+    /// Returns the parameter values of each cell. `fixed` pins parameters, given by index, to a
+    /// single value.
     pub fn cells(&self, fixed: &[(usize, String)]) -> Vec<Vec<String>> {
         self.design.cells(&self.params, fixed)
     }
 
-    /// The keys that a cell sets, and their values, after those that all cells set.
+    /// Returns the scenario keys and values of a cell: first those common to all cells, then those
+    /// of its parameters.
     pub fn sets_of(&self, cell: &[String]) -> Vec<(String, String)> {
         let own = self.params.iter().zip(cell);
         let own = own.flat_map(|(p, value)| p.keys.iter().map(|k| (k.clone(), value.clone())));

@@ -1,37 +1,39 @@
-//! Which cells a study has. A grid is every combination of its parameters' values, the first parameter
-//! slowest, as one reads a table; a list is what the file says, cell by cell. Fixing a parameter of a grid
-//! leaves it that value alone, so fixing all of them leaves one cell. Fixing any parameter of a list leaves
-//! one cell: the first, with what is fixed in place of its own values.
+//! Enumerates the cells of a study. A grid has every combination of the parameters' values, with
+//! the first parameter varying slowest. A list has the cells that the file spells out.
 //!
-//! Left out: fractional designs. Cells are cheap here; a grid that is too large is better asked twice.
+//! Fixing a parameter of a grid restricts it to one value, so fixing all of them leaves one cell.
+//! Fixing any parameter of a list leaves only the first cell, with the fixed values substituted.
+//!
+//! Not supported: fractional factorial designs. Cells are cheap, and a grid that is too large can
+//! be split into two studies.
 
-/// Cells that a study may have.
+/// The maximum number of cells in a study.
 pub const CELLS_MAX: usize = 4_096;
 
-/// What cells differ by.
+/// A parameter that varies between the cells of a study.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Param {
-    /// As it is printed, and set from the command line.
+    /// The name used in output and on the command line.
     pub name: String,
-    /// The scenario's keys that take its value.
+    /// The scenario keys that are set to the parameter's value.
     pub keys: Vec<String>,
-    /// The values of a grid; none in a list.
+    /// The parameter's values in a grid. Empty if the study lists its cells.
     pub values: Vec<String>,
     /// `file:line:column` of `keys`.
     pub place: String,
 }
 
-/// How cells are named.
+/// How the cells of a study are enumerated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Design {
     /// All combinations of the parameters' values.
     Grid,
-    /// One by one: a value for every parameter.
+    /// An explicit list of cells, each with a value for every parameter.
     List(Vec<Vec<String>>),
 }
 
 impl Design {
-    /// How many cells there are before anything is fixed.
+    /// Returns the number of cells when no parameter is fixed.
     pub fn count(&self, params: &[Param]) -> usize {
         match self {
             Design::Grid => params.iter().fold(1, |n, p| p.values.len().saturating_mul(n)),
@@ -39,9 +41,10 @@ impl Design {
         }
     }
 
-    /// Values of all parameters, cell by cell. `fixed` are places among the parameters, with values.
+    /// Returns the parameter values of each cell. `fixed` pins parameters, given by index, to a
+    /// single value.
     pub fn cells(&self, params: &[Param], fixed: &[(usize, String)]) -> Vec<Vec<String>> {
-        // What is set last counts, as everywhere.
+        // As with other settings, the last value given wins.
         let value = |param| fixed.iter().rev().find(|(at, _)| *at == param).map(|(_, v)| v.clone());
         let list = match self {
             Design::List(cells) if fixed.is_empty() => return cells.clone(),
@@ -66,7 +69,7 @@ impl Design {
     }
 }
 
-/// A value as a sentence has it: `150ms..300ms` is 150-300 ms.
+/// Formats a parameter value for use in a sentence: `150ms..300ms` becomes `150-300 ms`.
 pub fn spoken(value: &str) -> String {
     let split = |text: &str| {
         let end = text.find(|c: char| !(c.is_ascii_digit() || c == '.'));

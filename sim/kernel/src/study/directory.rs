@@ -1,12 +1,15 @@
-//! The folder of a study: `results.jsonl` with one line for each finished run, keyed by the hash of its
-//! cell's inputs and by its seed, and `envelope.json` that says which program ran them. A line is written in
-//! one piece and carries a checksum, as in a sweep's folder: an interrupt or a full disk costs at most the
-//! last one. The hash stands for all that a cell's runs depend on, the scenario's values in force and what is
-//! measured, so what is found under it may be used, whatever else was asked for meanwhile: a study that is
-//! typed again runs what is missing, and one that gets a value more runs the new cells.
+//! The results directory of a study. `results.jsonl` has one line per finished run, keyed by the
+//! hash of the cell's inputs and by the seed. `envelope.json` identifies the build that produced
+//! them.
 //!
-//! At the end lines are put into order, by hash and seed: the folder's bytes then depend on what was run and
-//! not on how often that was interrupted.
+//! As in a sweep, each line is appended in a single write and has a checksum, so an interrupt or a
+//! full disk loses at most the last line. The hash covers everything that a cell's results depend
+//! on: the scenario's effective values and the metrics. Stored results can therefore always be
+//! reused. Running a study again runs only the missing seeds, and adding a parameter value runs
+//! only the new cells.
+//!
+//! When a study ends, the lines are sorted by hash and seed, so the file does not depend on how
+//! often the study was interrupted.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -35,19 +38,19 @@ struct Envelope {
     program: String,
 }
 
-/// A folder that was opened.
+/// The result of [`Store::open`].
 pub struct Opened {
-    /// The folder.
+    /// The open directory.
     pub store: Store,
-    /// Lines that were damaged, and dropped.
+    /// The number of corrupt lines that were dropped.
     pub damaged: usize,
-    /// Runs of another program, which were dropped.
+    /// The number of runs from a different build that were dropped.
     pub foreign: usize,
 }
 
-/// An open folder.
+/// The locked results directory of a study.
 pub struct Store {
-    /// The results.
+    /// The open `results.jsonl`.
     pub ledger: ResultFile,
     rows: Rows,
 }
@@ -55,7 +58,8 @@ pub struct Store {
 type Rows = BTreeMap<(String, u64), Row>;
 
 impl Store {
-    /// Opens or makes a folder. Results of another program are dropped, or refused.
+    /// Opens or creates a directory. `foreign` decides whether results from a different build are
+    /// dropped or cause an error.
     pub fn open(dir: &Path, foreign: Foreign) -> Result<Opened, Error> {
         std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
         let lock = lock(dir)?;
@@ -70,7 +74,8 @@ impl Store {
             check_format(dir, &stored.unwrap_or_default(), SCHEMA)?;
             let dir = dir.display();
             return Err(Error::data(format!(
-                "{dir}: holds runs of another program; name another --out, or throw them away by --fresh"
+                "{dir}: contains results from a different build; choose another --out, or \
+                 discard them with --fresh"
             )));
         }
         let (known, damaged) = parse(&bytes);
@@ -80,31 +85,31 @@ impl Store {
         Ok(Opened { store: Store { ledger, rows }, damaged, foreign })
     }
 
-    /// Throws away what is there.
+    /// Discards all stored results.
     pub fn clear(&mut self) -> Result<(), Error> {
         self.rows.clear();
         self.ledger.clear()
     }
 
-    /// The run of a seed in a cell, if it is there.
+    /// Returns the stored result of a seed in the cell with this input hash.
     pub fn row(&self, cell: &str, seed: u64) -> Option<&Row> {
         self.rows.get(&(cell.to_string(), seed))
     }
 
-    /// Adds a run.
+    /// Stores the result of a run.
     pub fn append(&mut self, row: Row) -> Result<(), Error> {
         self.ledger.append(&json::to_string(&row))?;
         self.rows.insert((row.cell.clone(), row.seed), row);
         Ok(())
     }
 
-    /// Puts the lines into order.
+    /// Rewrites the results file, sorted by cell hash and seed.
     pub fn tidy(&mut self) -> Result<(), Error> {
         self.ledger.settle(&rendered(&self.rows))
     }
 }
 
-/// Whole lines, and how many were damaged.
+/// Returns the intact rows and the number of corrupt lines.
 fn parse(bytes: &[u8]) -> (Rows, usize) {
     let (rows, damaged) = whole_lines(bytes, |(_, text)| Row::parse(&text));
     (rows.into_iter().map(|row| ((row.cell.clone(), row.seed), row)).collect(), damaged)
@@ -136,14 +141,14 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_keeps_its_runs_and_its_order() {
+    fn store_keeps_runs_in_order_across_reopening() {
         let dir = std::env::temp_dir().join(format!("wavetank-store-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
         let mut store = Store::open(&dir, Foreign::Refuse).unwrap().store;
         assert_eq!(
             Store::open(&dir, Foreign::Refuse).err().unwrap().code,
             exit::IO,
-            "it is locked"
+            "the directory is locked"
         );
         for seed in [3, 1] {
             store.append(row(seed, &[Some((9, 0)), None])).unwrap();
@@ -173,7 +178,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rows_survive_the_file(
+        fn rows_round_trip_through_json(
             seed in 0..u64::MAX / 8,
             values in prop::collection::vec(prop::option::of((any::<u64>(), 0usize..5)), 0..5),
         ) {
@@ -182,7 +187,7 @@ mod tests {
         }
 
         #[test]
-        fn no_file_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn parsing_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = parse(&bytes);
         }
     }

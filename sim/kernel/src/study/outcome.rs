@@ -1,4 +1,4 @@
-//! The result of a study, summed up from its stored runs.
+//! The result of a study, aggregated from its stored runs.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -19,11 +19,11 @@ pub struct StudyResult {
     pub seeds: Range<u64>,
     /// The measurements of every seed in every cell.
     pub table: Table,
-    /// The number of runs that were not a clean pass, by cell.
+    /// The number of runs in each cell that did not pass.
     pub failed: Vec<u64>,
-    /// The same runs by kind, in the order of first occurrence.
+    /// The runs that did not pass, grouped by kind, in order of first occurrence.
     pub failures: Vec<FailedRuns>,
-    /// The worst exit code of the runs that were cut short, or 0.
+    /// The worst exit code of the runs that ended early, or 0.
     pub exit_code: i32,
     /// The name of this program, for commands that rerun a seed.
     pub program: &'static str,
@@ -33,18 +33,18 @@ pub struct StudyResult {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct FailedRuns {
-    /// The name of their class, or of their verdict if they have none.
+    /// The name of the failure class, or of the verdict if there is no class.
     pub kind: &'static str,
-    /// Their number.
+    /// The number of runs.
     pub runs: u64,
-    /// The cell of the first.
+    /// The cell index of the first such run.
     pub cell: usize,
-    /// The seed of the first.
+    /// The seed of the first such run.
     pub seed: u64,
 }
 
 impl StudyResult {
-    /// Sums up the stored runs. `keys` holds the hash of each cell's inputs.
+    /// Aggregates the stored runs. `keys` holds the hash of each cell's inputs.
     pub(super) fn new(
         loaded: LoadedStudy,
         keys: &[String],

@@ -1,9 +1,9 @@
-//! A study's file becomes a study. All its problems are reported at once, each with its place, as those of a
-//! scenario are; names that are none get the nearest one. Whether the values of its cells are allowed the
-//! scenario says, when the cells are made.
+//! Parses a study file. As for a scenario, all errors are reported together, each with its
+//! location, and an unknown name gets the closest match as a suggestion. The cells' values are
+//! validated later, when their scenarios are loaded.
 //!
-//! `[measures]` keeps the order in which it is written. A scenario is named by its word: no file can pull in
-//! another by path.
+//! Columns keep the order in which `[measures]` lists them. The scenario is given by name. If the
+//! study is loaded by path, the name is first looked up next to the study file.
 
 use std::ops::Range;
 
@@ -20,40 +20,42 @@ use seed::registry::Registry;
 use seed::scenario::Compare;
 
 host::settings! {
-    /// The head of a study.
+    /// The top-level keys of a study file.
     pub struct Head {
-        /// One line.
+        /// A one-line title.
         title: Text = "";
-        /// What is asked and why.
+        /// The question that the study answers, and why it matters.
         about: Text = "";
-        /// The scenario that every cell begins with, by its word.
+        /// The name of the base scenario of all cells.
         scenario: Text = "";
-        /// Every cell runs these seeds: A..B, half-open.
+        /// The seeds that every cell runs, as a half-open range A..B.
         seeds: Text = "0..20";
-        /// Whether `update-results` runs it with all others; one that takes long it only runs by name.
+        /// Whether `update-results` runs this study by default. A slow study is only run when it is
+        /// named.
         blessed: Word = "false", "true|false";
     }
 
-    /// `[recommend]` without its lists.
+    /// The scalar keys of `[recommend]`.
     pub struct RecommendHead {
-        /// The column whose mean is to be least.
+        /// The column whose mean is minimised.
         minimise: Text = "";
-        /// The column in which a step from `against` is paid.
+        /// The column that shows the cost of moving from the baseline `against` to the recommended
+        /// cell.
         price: Text = "";
-        /// The column that it lowers.
+        /// The column that moving from the baseline to the recommended cell should reduce.
         gain: Text = "";
     }
 
-    /// How colours follow a measure.
+    /// The colour scale of a heat map.
     pub enum Scale { Linear = "linear", Log = "log" }
 
-    /// `[map]`.
+    /// The scalar keys of `[map]`.
     pub struct MapHead {
-        /// The parameter that goes to the right.
+        /// The parameter on the horizontal axis.
         x: Text = "";
-        /// The parameter that goes down.
+        /// The parameter on the vertical axis, from top to bottom.
         y: Text = "";
-        /// How colours follow it.
+        /// The colour scale.
         scale: Scale = "linear";
     }
 }
@@ -70,7 +72,7 @@ impl Library {
 }
 
 impl Study {
-    /// Reads a study's file.
+    /// Builds a study from its parsed file, or returns all the errors in it.
     pub fn read(name: &str, doc: &Doc, registry: &Registry) -> Result<Study, Vec<Problem>> {
         let mut reader = Reader::new(doc);
         let r = &mut reader;
@@ -121,7 +123,7 @@ impl Study {
     }
 }
 
-/// Where a key is written; empty if it is not.
+/// Returns the `file:line:column` of a key, or an empty string if it is absent.
 fn place(doc: &Doc, key: &str) -> String {
     doc.get(key).map_or(String::new(), |item| item.place.clone())
 }
@@ -130,7 +132,7 @@ fn range(text: &str) -> Result<Range<u64>, String> {
     let number = |text: &str| text.trim().replace('_', "").parse::<u64>().ok();
     match text.split_once("..").map(|(a, b)| (number(a), number(b))) {
         Some((Some(a), Some(b))) if a < b => Ok(a..b),
-        _ => Err(format!("`{text}` is not a range of seeds; write for example \"0..20\"")),
+        _ => Err(format!("`{text}` is not a range of seeds; write, for example, \"0..20\"")),
     }
 }
 
@@ -139,26 +141,26 @@ fn sets(r: &mut Reader<'_>) -> Vec<(String, String)> {
     for text in r.many("", "set") {
         match text.split_once('=') {
             Some((key, value)) => out.push((key.trim().to_string(), value.trim().to_string())),
-            None => r.problem("set", format!("`{text}` is not KEY=VALUE")),
+            None => r.problem("set", format!("`{text}` must have the form KEY=VALUE")),
         }
     }
     out
 }
 
-/// Says that there is no such name, and which is nearest.
+/// Reports an unknown name, and suggests the closest match.
 fn unknown(r: &mut Reader<'_>, key: &str, what: &str, name: &str, known: Vec<&str>) {
     let hint = match nearest(name, known.iter().copied()) {
         Some(near) => format!("did you mean `{near}`?"),
-        None => format!("there are: {}", known.join(", ")),
+        None => format!("expected one of: {}", known.join(", ")),
     };
-    r.problem(key, format!("no {what} `{name}`; {hint}"));
+    r.problem(key, format!("unknown {what} `{name}`; {hint}"));
 }
 
 fn column(r: &mut Reader<'_>, key: &str, name: &str, columns: &[Column]) -> Option<usize> {
     let place = columns.iter().position(|c| c.name == name);
     if place.is_none() {
         let known = columns.iter().map(|c| c.name.as_str()).collect();
-        unknown(r, key, "column under [measures]", name, known);
+        unknown(r, key, "[measures] column", name, known);
     }
     place
 }
@@ -180,24 +182,27 @@ fn params(r: &mut Reader<'_>) -> Vec<Param> {
         let keys = r.many(&section, "keys");
         let values = r.many(&section, "values");
         if name.is_empty() || name.contains(['=', '.', ' ']) {
-            r.problem(&section, "a parameter needs a `name`, of one word without dots");
+            r.problem(&section, "a parameter needs a `name` without spaces, dots or `=`");
         }
         if out.iter().any(|p| p.name == name) {
-            r.problem(&section, format!("there are two parameters `{name}`"));
+            r.problem(&section, format!("two parameters are named `{name}`"));
         }
         if keys.is_empty() {
-            r.problem(&section, "a parameter needs `keys`: those of the scenario that it sets");
+            r.problem(&section, "a parameter needs `keys`, the scenario keys that it sets");
         }
         match (list, values.is_empty()) {
-            (false, true) => r.problem(&section, "a parameter of a grid needs `values`"),
-            (true, false) => r.problem(&section, "with [[cell]] tables values stand there"),
+            (false, true) => r.problem(
+                &section,
+                "a parameter needs `values`, unless [[cell]] tables list the cells",
+            ),
+            (true, false) => r.problem(
+                &section,
+                "remove `values`: the [[cell]] tables give this parameter's values",
+            ),
             _ => {}
         }
         if let Some(twice) = (1..values.len()).find(|i| values[..*i].contains(&values[*i])) {
-            r.problem(
-                &format!("{section}.values"),
-                format!("`{}` stands here twice", values[twice]),
-            );
+            r.problem(&format!("{section}.values"), format!("`{}` is listed twice", values[twice]));
         }
         let place = place(r.doc, &format!("{section}.keys"));
         out.push(Param { name, keys, values, place });
@@ -224,7 +229,7 @@ fn design(r: &mut Reader<'_>, params: &[Param]) -> Design {
     let design = if cells.is_empty() { Design::Grid } else { Design::List(cells) };
     let count = design.count(params);
     if count > CELLS_MAX {
-        r.problem("param", format!("{count} cells; there may be {CELLS_MAX}"));
+        r.problem("param", format!("the study has {count} cells; the limit is {CELLS_MAX}"));
     }
     design
 }
@@ -247,15 +252,15 @@ fn columns(r: &mut Reader<'_>, registry: &Registry) -> Vec<Column> {
             Err(why) => r.problem(&key, why),
             Ok(column) if !registry.measures.iter().any(|m| m.0 == column.word) => {
                 let known = registry.measures.iter().map(|m| m.0);
-                r.problem(&key, seed::registry::unknown("measure", &column.word, known));
-                // Who names the column is not wrong besides.
+                r.problem(&key, seed::registry::unknown("metric", &column.word, known));
+                // Keep the column, so that references to it do not cause further errors.
                 out.push(column);
             }
             Ok(column) => out.push(column),
         }
     }
     if out.is_empty() && r.problems.is_empty() {
-        r.problem("measures", "a study needs [measures]: NAME = \"MEASURE\"");
+        r.problem("measures", "a study needs a [measures] table with entries NAME = \"METRIC\"");
     }
     out
 }
@@ -269,7 +274,7 @@ fn turns(r: &mut Reader<'_>, columns: &[Column]) -> Option<Constraint> {
     if r.doc.has_table("turns") { constraint(r, "turns", columns) } else { None }
 }
 
-/// The bound that a section has under `mean`.
+/// Reads the bound in the `mean` key of `section`.
 fn constraint(r: &mut Reader<'_>, section: &str, columns: &[Column]) -> Option<Constraint> {
     let Some(text) = r.one(section, "mean") else {
         r.problem(section, "a constraint needs `mean = \"NAME <= VALUE\"`");
@@ -277,21 +282,25 @@ fn constraint(r: &mut Reader<'_>, section: &str, columns: &[Column]) -> Option<C
     };
     let key = format!("{section}.mean");
     let Some((name, compare, value)) = Compare::split(&text) else {
-        r.problem(&key, format!("`{text}` is no constraint; write \"NAME <= VALUE\""));
+        r.problem(&key, format!("`{text}` is not a valid constraint; write \"NAME <= VALUE\""));
         return None;
     };
     let Some((bound, unit)) = number(value) else {
-        r.problem(&key, format!("`{value}` is neither a number nor a time nor a size"));
+        r.problem(&key, format!("`{value}` is not a number, a duration or a size"));
         return None;
     };
     let column = column(r, &key, name, columns)?;
     if unit.is_some() && columns[column].per.is_some() {
-        r.problem(&key, format!("{name} is a rate, whose bound is a plain number"));
+        r.problem(
+            &key,
+            format!("`{name}` is a rate, so its bound must be a plain number without a unit"),
+        );
     }
     Some(Constraint { column, compare, bound, unit, text })
 }
 
-/// A bound in the unit that is printed, times in ms and sizes in bytes, and what it was written in.
+/// Parses a bound. Returns its value (milliseconds for a duration, bytes for a size) and its unit,
+/// if any.
 fn number(text: &str) -> Option<(f64, Option<Unit>)> {
     if let Ok(time) = parse_duration(text) {
         return Some((host::unit::nanos(time) as f64 / 1e6, Some(Unit::Time)));
@@ -339,7 +348,7 @@ fn recommend(
     let price = place(r, "price", &head.price);
     let gain = place(r, "gain", &head.gain);
     if head.minimise.0.is_empty() {
-        r.problem("recommend", "what is to be least is missing: `minimise = NAME`");
+        r.problem("recommend", "[recommend] needs `minimise = NAME`, the column to minimise");
     }
     let minimise = place(r, "minimise", &head.minimise)?;
     Some(Recommend { by, minimise, against, price, gain })
@@ -353,11 +362,11 @@ fn map(r: &mut Reader<'_>, params: &[Param], columns: &[Column]) -> Option<Map> 
     let x = param(r, "map.x", &head.x.0, params)?;
     let y = param(r, "map.y", &head.y.0, params)?;
     if x == y {
-        r.problem("map.y", "x and y are the same parameter");
+        r.problem("map.y", "`x` and `y` must not be the same parameter");
     }
     let names = r.many("map", "measure");
     if names.is_empty() {
-        r.problem("map", "what gives the colour is missing: `measure = NAME`");
+        r.problem("map", "[map] needs `measure = NAME`, the column that determines the colour");
     }
     let columns = names.iter().filter_map(|name| column(r, "map.measure", name, columns)).collect();
     Some(Map { x, y, columns, log: head.scale == Scale::Log })

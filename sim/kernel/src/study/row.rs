@@ -1,5 +1,6 @@
-//! The result of one run of a cell: a worker's answer, and a line of the study's `results.jsonl`. Values stay
-//! in whole nanoseconds and bytes; the study divides and sums them once all runs have finished.
+//! The result of one run of a cell, which is both a worker's response and a line of the study's
+//! `results.jsonl`. Values are kept as integer nanoseconds and bytes. The study converts and
+//! aggregates them after all runs have finished.
 
 use seed::check::Unit;
 use seed::outcome::{Class, Outcome, Verdict, exit};
@@ -16,7 +17,7 @@ pub struct Row {
     pub seed: u64,
     pub verdict: Verdict,
     pub class: Option<Class>,
-    /// Virtual time under load, in nanoseconds.
+    /// The virtual duration of the load phase, in nanoseconds.
     pub load_ns: u64,
     /// The measurements, by column.
     pub data: Vec<Option<Datum>>,
@@ -28,7 +29,7 @@ struct StoredRow {
     cell: String,
     seed: u64,
     verdict: Verdict,
-    /// Empty if there is none.
+    /// The failure class, or an empty string.
     class: String,
     load_ns: u64,
     values: Vec<Option<u64>>,
@@ -51,7 +52,7 @@ impl From<Row> for StoredRow {
 }
 
 impl Row {
-    /// The measurements of a run for these columns.
+    /// Extracts the metrics that `columns` need from the outcome of a run.
     pub fn of(cell: &str, outcome: &Outcome, columns: &[Column]) -> Row {
         let datum = |column: &Column| outcome.measure(&column.word).map(|m| (m.value, m.unit));
         Row {
@@ -64,7 +65,7 @@ impl Row {
         }
     }
 
-    /// A run that killed its worker.
+    /// Returns the row for a run that killed its worker.
     pub fn lost(cell: &str, seed: u64, class: Class) -> Row {
         Row {
             cell: cell.to_string(),
@@ -76,7 +77,7 @@ impl Row {
         }
     }
 
-    /// Parses a stored line or a worker's answer.
+    /// Parses a stored line or a worker's response.
     pub fn parse(text: &str) -> Option<Row> {
         let StoredRow { cell, seed, verdict, class, load_ns, values, units } =
             serde_json::from_str(text).ok()?;
@@ -94,7 +95,8 @@ impl Row {
         self.verdict.exit_code(self.class)
     }
 
-    /// The class of the failure, or the verdict if it has none; `None` for a clean pass.
+    /// The name of the failure class, or of the verdict if there is no class. `None` if the run
+    /// passed.
     pub fn failure(&self) -> Option<&'static str> {
         let kind = self.class.map_or(self.verdict.word(), Class::word);
         (self.exit_code() != exit::OK).then_some(kind)
@@ -112,7 +114,7 @@ mod tests {
     use crate::json;
 
     #[test]
-    fn the_stored_format_is_stable() {
+    fn stored_format_is_stable() {
         let line = r#"{"cell":"c0","class":"","load_ns":7,"seed":1,"units":["ms",null],"values":[9,null],"verdict":"pass"}"#;
         let row = Row::parse(line).unwrap();
         assert_eq!((row.verdict, row.class), (Verdict::Pass, None));

@@ -1,4 +1,4 @@
-//! A study from start to end: load its cells, open the directory, run the missing seeds.
+//! Runs a study: loads its cells, opens the results directory and runs the missing seeds.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -17,27 +17,27 @@ use crate::error::Error;
 use crate::parallel::Stop;
 use crate::result_store::Foreign;
 use crate::session::Session;
-use crate::text::grouped;
 use crate::worker::{Fleet, Launch, News};
+use host::human::{counted, grouped};
 
-/// The most seeds in a task.
+/// The maximum number of seeds in a task.
 const CHUNK_MAX: u64 = 50;
-/// The least tasks for each worker, so that all workers finish at about the same time.
+/// The minimum number of tasks per worker, so that all workers finish at about the same time.
 const TASKS_EACH: u64 = 8;
 
 /// The progress of a study. Runs that were stored before it started are not counted.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct RunCounts {
-    /// The runs to do.
+    /// The number of runs to execute.
     pub total: u64,
-    /// Those that have finished.
+    /// The number of runs that have finished.
     pub finished: u64,
-    /// Those that were cut short.
+    /// The number of runs that ended early.
     pub failed: u64,
 }
 
-/// A study whose cells have been checked, and which has not touched any file yet.
+/// A study that has been validated but has not written any files yet.
 ///
 /// Its workers are copies of this executable, whose `main` must call
 /// [`serve_if_worker`](crate::serve_if_worker).
@@ -77,8 +77,8 @@ impl<'a> StudyRunner<'a> {
         &self.dir
     }
 
-    /// Runs the missing seeds. Returns `None` if `stop` ended the study; the finished runs are stored anyway.
-    /// `progress` is called before the first run and after each.
+    /// Runs the missing seeds. Returns `None` if `stop` ended the study; finished runs are still
+    /// stored. `progress` is called before the first run and after each run.
     pub fn run(
         &self,
         stop: Stop<'_>,
@@ -93,7 +93,7 @@ impl<'a> StudyRunner<'a> {
             let there = grouped(all - missing);
             let all = grouped(all);
             let path = store.ledger.path.display();
-            self.inform(&format!("{path}: {there} of {all} runs are there already\n"));
+            self.inform(&format!("{path}: reusing stored results for {there} of {all} runs\n"));
         }
         let begun = Instant::now();
         let ran = self.run_tasks(&mut store, tasks, missing, stop, progress);
@@ -106,9 +106,11 @@ impl<'a> StudyRunner<'a> {
         let cells = self.keys.len();
         let rate = missing as f64 / seconds;
         self.inform(&format!(
-            "{}: {cells} cells x {seeds} seeds; {} runs in {seconds:.1} s: {rate:.1} runs/s, {:.2} cells/s\n",
+            "{}: {} x {}; {} in {seconds:.1} s: {rate:.1} runs/s, {:.2} cells/s\n",
             self.name(),
-            grouped(missing),
+            counted(cells, "cells"),
+            counted(seeds, "seeds"),
+            counted(missing, "runs"),
             rate / seeds as f64
         ));
         let program = self.session.registry.program();
@@ -127,13 +129,13 @@ impl<'a> StudyRunner<'a> {
         let Opened { mut store, damaged, foreign } = Store::open(&self.dir, foreign)?;
         let path = store.ledger.path.display();
         if foreign > 0 {
-            let runs = grouped(foreign as u64);
-            self.inform(&format!("{path}: {runs} older runs of another build dropped\n"));
+            let runs = counted(foreign, "stored runs");
+            self.inform(&format!("{path}: discarded {runs} from a different build\n"));
         }
         if damaged > 0 {
-            self.session.note(&format!(
-                "{path}: {damaged} damaged lines dropped; their seeds are run again\n"
-            ));
+            let lines = counted(damaged, "corrupt lines");
+            self.session
+                .note(&format!("{path}: dropped {lines}; the affected seeds will run again\n"));
         }
         if config.fresh {
             store.clear()?;
@@ -147,7 +149,8 @@ impl<'a> StudyRunner<'a> {
         }
     }
 
-    /// The first cell of each hash: cells may differ in nothing but their labels.
+    /// Returns the index of the first cell with each input hash. Cells that differ only in their
+    /// labels share a hash.
     fn distinct_cells(&self) -> Vec<usize> {
         let mut seen = BTreeSet::new();
         (0..self.keys.len()).filter(|i| seen.insert(&self.keys[*i])).collect()
@@ -178,7 +181,7 @@ impl<'a> StudyRunner<'a> {
         tasks
     }
 
-    /// Stores each finished run. The first error stops all workers.
+    /// Runs the tasks and stores each result. The first error stops all workers.
     fn run_tasks(
         &self,
         store: &mut Store,

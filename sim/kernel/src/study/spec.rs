@@ -1,8 +1,8 @@
-//! A study and the changes to its file: another scenario, other values for its parameters, any key as a
-//! further parameter, more columns. A scenario with varied keys is a study without a file. Workers receive
-//! the same spec, and so arrive at the same cells.
+//! A study and the overrides of its file: a different scenario, different parameter values, extra
+//! parameters and extra columns. Varying keys of a scenario gives a study without a file. Workers
+//! receive the same spec, so they compute the same cells.
 //!
-//! Not supported: constraints and recommendations without a file.
+//! Not supported: constraints and recommendations without a study file.
 
 use std::collections::BTreeSet;
 
@@ -15,29 +15,29 @@ use crate::changes::split_setting;
 use crate::error::Error;
 use crate::session::{Session, known};
 
-/// A study, and the changes to its file.
+/// A study, and the overrides of its file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StudySpec {
-    /// A study's name or path; with `vary`, also a scenario's.
+    /// The name or path of a study. With `vary`, it may be that of a scenario instead.
     pub study: String,
-    /// A single value for a parameter of the study, or for any other key of its scenario.
+    /// Fixed values for parameters of the study, or for other keys of its scenario.
     pub sets: Vec<(String, String)>,
     /// Values for a parameter or any key, separated by commas, or by `|` if they contain commas.
     pub vary: Vec<(String, String)>,
-    /// Further columns: `METRIC`, `METRIC/hour` or `METRIC/second`.
+    /// Extra columns: `METRIC`, `METRIC/hour` or `METRIC/second`.
     pub measures: Vec<String>,
     /// A scenario that replaces the study's own.
     pub scenario: Option<String>,
 }
 
 impl StudySpec {
-    /// The study as its file has it.
+    /// Returns a spec without overrides.
     pub fn new(study: &str) -> StudySpec {
         StudySpec { study: study.to_string(), ..StudySpec::default() }
     }
 
-    /// Everything but the study, as a worker's arguments.
+    /// Encodes the overrides as arguments for a worker.
     pub(super) fn arguments(&self) -> Vec<String> {
         let mut all = Vec::new();
         all.extend(self.sets.iter().map(|(name, value)| format!("--set={name}={value}")));
@@ -62,7 +62,7 @@ impl StudySpec {
         Some(spec)
     }
 
-    /// Loads the study with every change except `sets`.
+    /// Loads the study and applies all overrides except `sets`.
     pub fn load(&self, session: &Session) -> Result<Study, Error> {
         let mut study = if self.names_a_scenario(session) {
             self.without_a_file(session)?
@@ -85,11 +85,11 @@ impl StudySpec {
             known(
                 &column.word,
                 session.registry.measures.iter().map(|m| m.0),
-                "--measure: no measure",
+                "--measure: unknown metric",
             )?;
             if study.columns.iter().any(|other| other.name == column.word) {
                 return Err(Error::usage(format!(
-                    "--measure: `{}` is a column already",
+                    "--measure: the study already has a column `{}`",
                     column.word
                 )));
             }
@@ -108,15 +108,17 @@ impl StudySpec {
         })
     }
 
-    /// A study of a scenario, with that scenario's columns unless others are asked for.
+    /// Builds a study from a scenario. It uses the scenario's columns unless `measures` is set.
     fn without_a_file(&self, session: &Session) -> Result<Study, Error> {
         let scenario = session.scenario(&self.study, &[])?;
-        let lacks = |what| Err(Error::usage(format!("`{}` is a scenario; {what}", self.study)));
+        let lacks = |what| {
+            Err(Error::usage(format!("`{}` is a scenario, not a study; {what}", self.study)))
+        };
         if self.vary.is_empty() {
-            return lacks("say what its cells differ by: --vary KEY=A,B");
+            return lacks("to study it, choose a key to vary with --vary KEY=A,B");
         }
         if self.measures.is_empty() && scenario.columns.is_empty() {
-            return lacks("say what is to be measured: --measure write_p99");
+            return lacks("to study it, choose a metric, for example with --measure write_p99");
         }
         let column = |word: &String| Column { name: word.clone(), word: word.clone(), per: None };
         Ok(Study {
@@ -146,13 +148,13 @@ impl StudySpec {
     }
 }
 
-/// Every cell with each of these values for a parameter, which is a new one if no parameter has that name or
-/// sets that key.
+/// Combines every cell with each of `values` for the parameter `name`. Adds the parameter if none
+/// has that name or sets that key.
 fn vary(study: &mut Study, name: &str, values: &str) -> Result<(), String> {
     let apart = if values.contains('|') { '|' } else { ',' };
     let values: Vec<String> = values.split(apart).map(|value| value.trim().to_string()).collect();
     if values.iter().filter(|v| !v.is_empty()).collect::<BTreeSet<_>>().len() < values.len() {
-        return Err(format!("a value of `{name}` is empty, or stands there twice"));
+        return Err(format!("a value of `{name}` is empty or is listed twice"));
     }
     let sets_it = |p: &Param| p.keys.iter().any(|k| k == name || k.ends_with(&format!(".{name}")));
     let at = study.param(name).or(study.params.iter().position(sets_it)).unwrap_or_else(|| {
@@ -176,7 +178,9 @@ fn vary(study: &mut Study, name: &str, values: &str) -> Result<(), String> {
         }
     }
     match study.design.count(&study.params) {
-        count if count > CELLS_MAX => Err(format!("{count} cells; there may be {CELLS_MAX}")),
+        count if count > CELLS_MAX => {
+            Err(format!("the study would have {count} cells; the limit is {CELLS_MAX}"))
+        }
         _ => Ok(()),
     }
 }
@@ -186,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arguments_are_read_back() {
+    fn arguments_round_trip() {
         let spec = StudySpec {
             study: "a/b.toml".to_string(),
             sets: vec![("profile.disk_sync".into(), "p0 1ms, p100 2ms".into())],

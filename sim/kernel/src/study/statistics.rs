@@ -1,31 +1,35 @@
-//! What many seeds of a cell came to, and how two cells differ. Quantiles are nearest ranks: the p-quantile
-//! of n values is the one of rank ceil(p n), a value that was measured, so with 20 seeds p99 and p999 are the
-//! maximum. Intervals are 95 % percentile bootstrap intervals of a mean: [`RESAMPLES`] resamples with
-//! replacement, and of their means, sorted, those of rank 25 and 975.
+//! Summary statistics over the seeds of a cell, and differences between two cells.
 //!
-//! Cells of a study run the same seeds, and so meet the same load and the same weather. What two of them
-//! differ by is therefore resampled in pairs: a seed is drawn with what it measured in both cells. The draws
-//! depend on the number of values and of the resample alone, so an interval is a pure function of its
-//! values, and every cell is resampled alike.
+//! Quantiles use the nearest-rank method: the p-quantile of n values is the value of rank ceil(p
+//! n). With 20 seeds, p99 and p999 are therefore the maximum. Confidence intervals are 95%
+//! percentile bootstrap intervals of the mean: the 25th and 975th smallest means of [`RESAMPLES`]
+//! resamples with replacement.
 //!
-//! Left out: bias correction, and anything about quantiles' own uncertainty. A bootstrap knows only what it
-//! saw: where all seeds measured the same, an interval has no width, however few they are. Fewer than
-//! [`INTERVAL_SEEDS`] have none that is worth showing.
+//! All cells run the same seeds, and so see the same workload and jitter. Differences are therefore
+//! resampled in pairs: each sample is a seed with its values in both cells. The sampled indices
+//! depend only on the number of values and the number of the resample. An interval is thus a pure
+//! function of its values, and all cells are resampled identically.
+//!
+//! Not supported: bias correction, and confidence intervals of quantiles. If all seeds have the
+//! same value, the bootstrap interval has zero width, however few seeds there are. Intervals of
+//! fewer than [`INTERVAL_SEEDS`] seeds are not shown.
 
 use host::statistics::quantile;
 use seed::draw::mix;
 
-/// An interval of fewer seeds is only the span of what they measured.
+/// The minimum number of seeds for a confidence interval. With fewer, it would only be the range of
+/// the values.
 pub const INTERVAL_SEEDS: usize = 3;
-/// Resamples behind an interval.
+/// The number of bootstrap resamples per confidence interval.
 pub const RESAMPLES: u64 = 1_000;
-/// Where a share has no meaning in more resamples than this, it has no interval.
+/// The maximum number of resamples in which a percentage may be undefined. With more, it gets no
+/// interval.
 const UNDEFINED_MAX: usize = 24;
 
-/// What the seeds of a cell measured, in the unit of the measure.
+/// Summary statistics of a metric over the seeds of a cell, in the metric's unit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Summary {
-    /// How many seeds.
+    /// The number of seeds.
     pub seeds: usize,
     /// The mean.
     pub mean: f64,
@@ -39,49 +43,49 @@ pub struct Summary {
     pub p99: f64,
     /// The 99.9th percentile.
     pub p999: f64,
-    /// The greatest value.
+    /// The maximum.
     pub max: f64,
-    /// The 95 % interval of the mean.
+    /// The 95% confidence interval of the mean.
     pub ci: [f64; 2],
 }
 
-/// A number and its 95 % interval.
+/// A point estimate and its 95% confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Estimate {
-    /// Of all seeds.
+    /// The point estimate, computed from all seeds.
     pub value: f64,
-    /// Lower bound.
+    /// The lower bound of the interval.
     pub low: f64,
-    /// Upper bound.
+    /// The upper bound of the interval.
     pub high: f64,
-    /// Seeds behind it.
+    /// The number of seeds.
     pub seeds: usize,
 }
 
 impl Estimate {
-    /// Whether it may as well be nothing: the interval holds 0.
+    /// Returns whether the confidence interval contains 0.
     pub fn may_be_zero(&self) -> bool {
         self.low <= 0.0 && self.high >= 0.0
     }
 
-    /// Whether there are seeds enough for its interval to be shown.
+    /// Returns whether there are enough seeds to show the confidence interval.
     pub fn has_interval(&self) -> bool {
         self.seeds >= INTERVAL_SEEDS
     }
 
-    /// The same, seen the other way round.
+    /// Returns the negated estimate.
     pub fn reversed(self) -> Estimate {
         Estimate { value: -self.value, low: -self.high, high: -self.low, ..self }
     }
 }
 
 impl Summary {
-    /// Of the values of all seeds; `None` if there is none.
+    /// Summarises `values`, one per seed. Returns `None` if there are none.
     pub fn of(values: &[f64]) -> Option<Summary> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
         let max = *sorted.last()?;
-        let rank = |ppm| *quantile(&sorted, ppm).expect("there are values");
+        let rank = |ppm| *quantile(&sorted, ppm).expect("values is not empty");
         let means = resampled(values.len(), |draw| mean(values.len(), || values[draw.index()]));
         let ci = bounds(means);
         let mut next = values.iter().copied();
@@ -99,15 +103,16 @@ impl Summary {
     }
 }
 
-/// How much more the second of each pair is, on average. `None` without a pair.
+/// Estimates the mean paired difference, second minus first. Returns `None` if there are no pairs.
 pub fn difference(pairs: &[(f64, f64)]) -> Option<Estimate> {
     let gaps: Vec<f64> = pairs.iter().map(|(a, b)| b - a).collect();
     let Summary { mean, ci: [low, high], seeds, .. } = Summary::of(&gaps)?;
     Some(Estimate { value: mean, low, high, seeds })
 }
 
-/// The share, in percent, by which the mean of the seconds is below that of the firsts. `None` if the firsts
-/// are all 0, or so rarely anything else that resamples often hold none.
+/// Estimates by how many percent the mean of the pairs' second values is below the mean of their
+/// first values. Returns `None` if the first values are all 0, or so rarely nonzero that too many
+/// resamples contain only zeros.
 pub fn removed(pairs: &[(f64, f64)]) -> Option<Estimate> {
     let share = |a: f64, b: f64| (a > 0.0).then_some(100.0 * (1.0 - b / a));
     let (a, b) = pairs.iter().fold((0.0, 0.0), |(a, b), pair| (a + pair.0, b + pair.1));
@@ -138,20 +143,20 @@ fn mean(n: usize, mut next: impl FnMut() -> f64) -> f64 {
     sum / n as f64
 }
 
-/// What 95 % of these lie between.
+/// Returns the 2.5th and 97.5th percentiles.
 fn bounds(mut resamples: Vec<f64>) -> [f64; 2] {
     resamples.sort_by(f64::total_cmp);
-    [25_000, 975_000].map(|ppm| *quantile(&resamples, ppm).expect("there are resamples"))
+    [25_000, 975_000].map(|ppm| *quantile(&resamples, ppm).expect("resamples is not empty"))
 }
 
-/// Draws with replacement among `n`.
+/// Samples indices below `n` with replacement.
 struct Draw {
     state: u64,
     n: u64,
 }
 
 impl Draw {
-    /// An index, by SplitMix64.
+    /// Returns the next index, using SplitMix64.
     fn index(&mut self) -> usize {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let bits = self.state;
@@ -161,14 +166,14 @@ impl Draw {
     }
 }
 
-/// What each resample of `n` values comes to.
+/// Computes a statistic for each resample of `n` values.
 fn resampled<T>(n: usize, mut of: impl FnMut(&mut Draw) -> T) -> Vec<T> {
     let n = n as u64;
     let state = |number| mix(mix(0x626f_6f74, n), number);
     (0..RESAMPLES).map(|number| of(&mut Draw { state: state(number), n })).collect()
 }
 
-/// The indices of all resamples of `n` values, for tests to count with.
+/// Returns the indices of all resamples of `n` values, so that tests can recompute an interval.
 #[cfg(test)]
 pub fn indices(n: usize) -> Vec<Vec<usize>> {
     resampled(n, |draw| (0..n).map(|_| draw.index()).collect())

@@ -1,6 +1,8 @@
-//! What a study asks of its workers: runs of seeds of one cell, answered seed by seed. A seed of which two
-//! workers died is lost, which is its result. Results depend on cell and seed alone.
-//! Left out: which cells there are, and what their runs sum up to.
+//! The tasks that a study sends to its workers. A task is a range of seeds of one cell, and gets
+//! one response per seed. A seed that kills two workers is recorded as failed. Results depend only
+//! on the cell and the seed.
+//!
+//! Cells are enumerated in `design`, and their results are aggregated in `outcome`.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -13,18 +15,18 @@ use crate::error::Error;
 use crate::parallel::locked;
 use crate::worker::{Heard, News, Process, Tasks};
 
-/// Seeds of a cell that are to be run.
+/// A range of seeds to run in one cell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Task {
-    /// The cell's place in the design.
+    /// The index of the cell.
     pub cell: usize,
-    /// The hash of its inputs.
+    /// The hash of the cell's inputs.
     pub key: String,
     /// The seeds.
     pub seeds: Range<u64>,
 }
 
-/// The tasks that remain.
+/// The pending tasks.
 pub struct Queue(pub Mutex<VecDeque<Task>>);
 
 impl Tasks for Queue {
@@ -69,10 +71,13 @@ impl Tasks for Queue {
     }
 }
 
-/// An answer that is no result of the cell: the input is wrong, or another than the study has read.
+/// Returns the error for a response that is not a result of the requested cell. Either the input is
+/// invalid, or it has changed since the study read it.
 fn unusable(text: &str, name: &str) -> Error {
     match serde_json::from_str(text) {
         Ok(NotRun { unrun, .. }) => Error::unrun(name, unrun),
-        Err(_) => Error::data("the study or its scenario was changed while it ran"),
+        Err(_) => Error::data(
+            "the study or its scenario changed while the study was running; run it again",
+        ),
     }
 }

@@ -1,6 +1,6 @@
-//! Studies are read, multiplied out, summed up and judged as their file says; wrong ones are refused with
-//! place and nearest name. Statistics are held against brute force over the same resamples, and intervals
-//! against the share of samples in which they must hold the truth.
+//! Tests of parsing, cell enumeration, aggregation and recommendations. Invalid files must be
+//! rejected with a location and the closest name. Statistics are compared with brute force over the
+//! same resamples, and confidence intervals are checked for coverage.
 
 use proptest::prelude::*;
 
@@ -58,7 +58,7 @@ fn words(list: &[&[&str]]) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn a_grid_is_all_combinations_and_what_is_set_is_one_value() {
+fn grid_has_all_combinations_and_fixed_parameters_have_one_value() {
     let study = read(SOUND).unwrap();
     let low = "150ms..300ms";
     let high = "1s..3s";
@@ -73,11 +73,11 @@ fn a_grid_is_all_combinations_and_what_is_set_is_one_value() {
     let expected = [("duration", "5s"), ("a.value", "1KB"), ("b.low", high), ("c", high)];
     assert_eq!(sets, expected);
     let columns: Vec<&str> = study.columns.iter().map(|c| c.name.as_str()).collect();
-    assert_eq!(columns, ["outage", "needless"], "in the order of the file");
+    assert_eq!(columns, ["outage", "needless"], "columns are in file order");
 }
 
 #[test]
-fn a_list_is_what_it_says_and_setting_leaves_its_first_cell() {
+fn fixing_a_parameter_of_a_cell_list_leaves_its_first_cell() {
     let text = "title = 'T'\nscenario = 's'\n[[param]]\nname = 'p'\nkeys = ['a']\n[[param]]\n\
                 name = 'q'\nkeys = ['b']\n[[cell]]\np = 1\nq = 2\n[[cell]]\np = 3\nq = 4\n\
                 [measures]\nm = 'no_leader_max'\n";
@@ -87,7 +87,7 @@ fn a_list_is_what_it_says_and_setting_leaves_its_first_cell() {
 }
 
 #[test]
-fn what_is_wrong_is_told_with_its_place_and_the_nearest_name() {
+fn errors_have_a_location_and_suggest_the_closest_name() {
     let cases = [
         ("no_leader_max", "no_leader_mx", "15:10", "`no_leader_max`"),
         ("/ hour", "/ day", "16:12", "/ hour"),
@@ -119,7 +119,7 @@ fn table(study: &Study, outage: [[f64; 6]; 4], needless: [[f64; 6]; 4]) -> Table
 }
 
 #[test]
-fn the_sentence_has_margin_price_and_gain() {
+fn advice_reports_margin_cost_and_gain() {
     let study = read(SOUND).unwrap();
     let low = [100.0, 110.0, 120.0, 130.0, 140.0, 150.0];
     let long = low.map(|v| v + 160.0);
@@ -142,9 +142,9 @@ fn the_sentence_has_margin_price_and_gain() {
     assert_eq!(table.broken(&study, 3)[0].text, "outage <= 2s");
 }
 
-/// Cells are payload x wait: (1KB, short), (1KB, long), (1MB, short), (1MB, long).
+/// The cells are payload x wait: (1KB, short), (1KB, long), (1MB, short), (1MB, long).
 #[test]
-fn it_is_told_on_what_a_bound_turns() {
+fn turns_reports_which_parameters_decide_a_bound() {
     let study = read(SOUND).unwrap();
     let bound = study.turns.as_ref().unwrap();
     let told = |needless: [f64; 4]| {
@@ -152,20 +152,20 @@ fn it_is_told_on_what_a_bound_turns() {
         (table.turns(&study, bound), table.ladder(&study, 1))
     };
     let (text, steps) = told([9.0, 0.0, 8.0, 0.0]);
-    let decided = "needless == 0 holds with wait 150-300 ms in none of 2 cells; with wait 1-3 s in all \
-                   2 cells.";
+    let decided = "Bound needless == 0: with wait 150-300 ms it is met in 0 of 2 cells; with wait 1-3 s it \
+         is met in 2 of 2 cells.";
     assert_eq!(text, decided);
     let means: Vec<[f64; 2]> = steps.iter().map(|step| step.means).collect();
     assert_eq!(means, [[9.0, 8.0], [8.0, 0.0]]);
-    assert_eq!(told([0.0; 4]).0, "needless == 0 holds in all 4 cells.");
+    assert_eq!(told([0.0; 4]).0, "Bound needless == 0: it is met in 4 of 4 cells.");
     let text = told([0.0, 0.0, 8.0, 0.0]).0;
-    let all = "needless == 0 holds with payload 1 KB in all 2 cells; with payload 1 MB in 1 of 2 cells \
-               (with wait 150-300 ms not there, with wait 1-3 s there).";
+    let all = "Bound needless == 0: with payload 1 KB it is met in 2 of 2 cells; with payload 1 MB it \
+         is met in 1 of 2 cells (with wait 150-300 ms it is not met, with wait 1-3 s it is met).";
     assert_eq!(text, all);
 }
 
 #[test]
-fn a_bound_is_in_the_unit_of_its_column() {
+fn bound_must_use_the_unit_of_its_column() {
     for (bound, fits) in [("2s", true), ("0", true), ("2000", false), ("2MB", false)] {
         let study = read(&SOUND.replace("<= 2s", &format!("<= {bound}"))).unwrap();
         let told = table(&study, [[1.0; 6]; 4], [[1.0; 6]; 4]).mismatch(&study);
@@ -174,7 +174,7 @@ fn a_bound_is_in_the_unit_of_its_column() {
 }
 
 #[test]
-fn what_seeds_cannot_tell_is_said() {
+fn advice_reports_insignificant_differences() {
     let study = read(SOUND).unwrap();
     let low = [100.0, 110.0, 120.0, 130.0, 140.0, 150.0];
     let shifted = [101.0, 108.0, 121.0, 129.0, 142.0, 149.5];
@@ -188,7 +188,7 @@ fn what_seeds_cannot_tell_is_said() {
     assert!(advice[1].text.contains("no difference to wait 1-3 s. "), "{}", advice[1].text);
     assert!(advice[1].names(2) && advice[1].names(3) && !advice[1].names(0));
     assert!(advice[0].text.contains("makes no difference to outage"), "{}", advice[0].text);
-    assert!(advice[1].text.contains("is this cell"), "the earlier of equals");
+    assert!(advice[1].text.contains("is this cell"), "the earlier cell wins a tie");
     let nobody = Table {
         cells: vec![Cell::of(words(&[&["1KB", "x"]]).remove(0), vec![vec![], vec![]])],
         units: vec![None, None],
@@ -196,11 +196,11 @@ fn what_seeds_cannot_tell_is_said() {
     let advice = nobody.advice(&study);
     assert_eq!((advice[0].cell, nobody.front(&study)), (None, vec![false]));
     assert_eq!(advice[0].text, "payload 1 KB: needless was measured in no run.");
-    assert!(nobody.broken(&study, 0).is_empty(), "what was not measured breaks nothing");
+    assert!(nobody.broken(&study, 0).is_empty(), "a missing metric violates no constraint");
 }
 
 #[test]
-fn why_none_is_recommended_is_told_apart() {
+fn advice_explains_why_no_cell_is_recommended() {
     let study = read(SOUND).unwrap();
     let one = |outage: Option<f64>, needless: Option<f64>| Table {
         cells: vec![Cell::of(
@@ -217,7 +217,7 @@ fn why_none_is_recommended_is_told_apart() {
 }
 
 #[test]
-fn an_interval_beyond_a_bound_is_said() {
+fn advice_warns_when_an_interval_crosses_a_bound() {
     let study = read(SOUND).unwrap();
     let sure = [100.0; 6];
     let wide = [0.0, 3_600.0, 0.0, 3_600.0, 0.0, 3_600.0];
@@ -230,7 +230,7 @@ fn an_interval_beyond_a_bound_is_said() {
 }
 
 #[test]
-fn one_seed_has_no_interval_and_two_have_none() {
+fn fewer_than_three_seeds_have_no_interval() {
     let study = read(SOUND).unwrap();
     let values = [(100.0, 9.0), (160.0, 1.0), (100.0, 9.0), (160.0, 1.0)];
     for seeds in [1, 2] {
@@ -246,7 +246,7 @@ fn one_seed_has_no_interval_and_two_have_none() {
 }
 
 #[test]
-fn numbers_and_values_for_people() {
+fn numbers_and_values_are_formatted_readably() {
     assert_eq!(
         [0.0, -0.0001, 0.0123, 1.0, 9.996, 12.34, 99.96, 1234.5].map(figure),
         ["0", "0.000", "0.012", "1.00", "10.0", "12.3", "100", "1234"]
@@ -276,7 +276,8 @@ fn numbers_and_values_for_people() {
     );
 }
 
-/// The quantile by its definition: the least value that so large a share of all are not above.
+/// Computes a quantile from its definition: the smallest value such that at least `ppm` parts per
+/// million of the values do not exceed it.
 fn brute_quantile(values: &[f64], ppm: usize) -> f64 {
     let enough = |v: &&f64| {
         let below = values.iter().filter(|w| *w <= *v).count();
@@ -286,8 +287,9 @@ fn brute_quantile(values: &[f64], ppm: usize) -> f64 {
 }
 
 #[test]
-fn an_interval_covers_what_it_should() {
-    // Of the means of samples of a known population about 95 in 100 intervals hold its mean.
+fn confidence_interval_has_about_95_percent_coverage() {
+    // For samples from a known population, about 95% of the intervals should contain the population
+    // mean.
     let draws = seed::draw::Draws::new(1);
     let mut covered = 0;
     for trial in 0..300 {
@@ -296,13 +298,14 @@ fn an_interval_covers_what_it_should() {
         let [low, high] = Summary::of(&sample).unwrap().ci;
         covered += i32::from(low <= 499.5 && 499.5 <= high);
     }
-    // The binomial's own spread is 3.8; percentile intervals of 40 values are a little short.
+    // The binomial standard deviation is 3.8, and percentile intervals of 40 values are slightly
+    // too narrow.
     assert!((270..=294).contains(&covered), "{covered} of 300");
 }
 
 proptest! {
     #[test]
-    fn a_summary_is_what_brute_force_says(values in prop::collection::vec(0u32..50, 1..60)) {
+    fn summary_matches_brute_force(values in prop::collection::vec(0u32..50, 1..60)) {
         let values: Vec<f64> = values.into_iter().map(f64::from).collect();
         let s = Summary::of(&values).unwrap();
         prop_assert_eq!(s.mean, values.iter().sum::<f64>() / values.len() as f64);
@@ -313,7 +316,7 @@ proptest! {
         prop_assert_eq!(s.max, values.iter().copied().fold(0.0, f64::max));
         let [low, high] = s.ci;
         prop_assert!(low <= s.mean + 1e-9 && s.mean <= high + 1e-9);
-        // The interval is that of resamples which were drawn and sorted the plain way.
+        // Recompute the interval naively from the same resamples.
         let indices = super::statistics::indices(values.len());
         let sum = |r: &Vec<usize>| r.iter().map(|i| values[*i]).sum::<f64>();
         let mut means: Vec<f64> = indices.iter().map(|r| sum(r) / values.len() as f64).collect();
@@ -322,9 +325,9 @@ proptest! {
         prop_assert_eq!(s.ci, [means[24], means[974]]);
     }
 
-    /// Noise that a seed brings to both cells leaves no width in their difference.
+    /// Noise that a seed adds to both cells does not widen the interval of their difference.
     #[test]
-    fn pairs_cancel_what_they_share(noise in prop::collection::vec(0u32..1_000, 2..40)) {
+    fn pairing_cancels_shared_noise(noise in prop::collection::vec(0u32..1_000, 2..40)) {
         let pairs: Vec<(f64, f64)> =
             noise.iter().map(|n| (f64::from(*n), f64::from(*n) + 7.0)).collect();
         let gap = difference(&pairs).unwrap();
@@ -336,7 +339,7 @@ proptest! {
     }
 
     #[test]
-    fn no_damaged_file_panics(at in any::<prop::sample::Index>(), cut in 0usize..12, put in ".{0,3}") {
+    fn corrupt_study_file_does_not_panic(at in any::<prop::sample::Index>(), cut in 0usize..12, put in ".{0,3}") {
         let mut text: Vec<char> = SOUND.chars().collect();
         let at = at.index(text.len());
         text.splice(at..(at + cut).min(SOUND.len()), put.chars());

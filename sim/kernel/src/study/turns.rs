@@ -1,36 +1,39 @@
-//! On what it turns whether a bound is kept. `[turns]` names a bound; this says with which value of which
-//! parameter it is kept and with which it is not, and, of a grid, what each parameter changes when one
-//! after the other goes from its first value to its last.
+//! Finds the parameters that decide whether the bound in `[turns]` is met. It reports which
+//! parameter values meet the bound. For a grid, it also reports the effect of changing each
+//! parameter in turn from its first value to its last.
 //!
-//! Cells are parted by the parameter that tells best those that keep the bound from those that do not (the
-//! least impurity, as decision trees have it), the earlier of equals; and each part that is still mixed once
-//! more. A cell keeps the bound if its mean does. Left out: more than two parameters that act
-//! together; then the last part says in how many of its cells it holds.
+//! A cell meets the bound if its mean does. As in a decision tree, the cells are split by the
+//! parameter that leaves the least impurity; the earlier parameter wins a tie. Each group that is
+//! still mixed is split once more.
+//!
+//! Not supported: interactions of more than two parameters. A group that is still mixed only
+//! reports how many of its cells meet the bound.
 
 use super::advice::Table;
 use super::definition::{Constraint, Study};
 use super::design::{Design, spoken};
 
-/// So many parameters are named one below the other.
+/// The maximum depth of the decision tree.
 const DEPTH: usize = 2;
 
-/// A step from one value of a parameter to another, all others left as they are.
+/// The effect of changing one parameter while the others stay fixed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step {
-    /// The parameter.
+    /// The index of the parameter.
     pub param: usize,
-    /// Its values before and after.
+    /// The parameter's value before and after the change.
     pub values: [String; 2],
-    /// Means of the column before and after.
+    /// The column's mean before and after the change.
     pub means: [f64; 2],
 }
 
 impl Table {
-    /// With which values a bound is kept, as a sentence. Cells without the measure count for neither side.
+    /// Returns a sentence that describes which parameter values meet `bound`. Cells without the
+    /// metric are ignored.
     pub fn turns(&self, study: &Study, bound: &Constraint) -> String {
         let measured = |i: &usize| self.cells[*i].mean(bound.column).is_some();
         let cells: Vec<usize> = (0..self.cells.len()).filter(measured).collect();
-        format!("{} holds {}.", bound.text, self.told_of(study, bound, &cells, DEPTH))
+        format!("Bound {}: {}.", bound.text, self.told_of(study, bound, &cells, DEPTH))
     }
 
     fn holds(&self, bound: &Constraint, cell: usize) -> bool {
@@ -41,14 +44,14 @@ impl Table {
         let kept = cells.iter().filter(|i| self.holds(bound, **i)).count();
         let all = cells.len();
         match (kept, all) {
-            (_, 0) => return "in no cell that was measured".into(),
-            (0, 1) => return "not there".into(),
-            (1, 1) => return "there".into(),
-            (0, _) => return format!("in none of {all} cells"),
-            (_, _) if kept == all => return format!("in all {all} cells"),
+            (_, 0) => return "no cell has a value for this metric".into(),
+            (0, 1) => return "it is not met".into(),
+            (1, 1) => return "it is met".into(),
+            (0, _) => return format!("it is met in 0 of {all} cells"),
+            (_, _) if kept == all => return format!("it is met in {all} of {all} cells"),
             _ => {}
         }
-        let mixed = format!("in {kept} of {all} cells");
+        let mixed = format!("it is met in {kept} of {all} cells");
         if depth == 0 {
             return mixed;
         }
@@ -84,8 +87,9 @@ impl Table {
         }
     }
 
-    /// What each parameter of a grid changes, one after the other from its first value to its last.
-    /// Nothing of a list, whose cells need not lie on such a way.
+    /// Returns the effect on `column` of changing each parameter of a grid, one after another, from
+    /// its first value to its last. Returns nothing for a list of cells, which may lack the
+    /// intermediate combinations.
     pub fn ladder(&self, study: &Study, column: usize) -> Vec<Step> {
         if study.design != Design::Grid {
             return Vec::new();

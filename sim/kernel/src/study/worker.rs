@@ -1,9 +1,10 @@
-//! The worker's side of a study. A request is a line with a cell's index and a half-open range of seeds. Each
-//! seed is answered on stdout as soon as it has finished, so the study knows which seed killed a worker
-//! without requesting seeds one by one. Every answer carries the hash of the cell's inputs, which the study
-//! compares with its own.
+//! The worker's side of a study. A request is a line with a cell index and a half-open range of
+//! seeds. The worker responds on stdout as soon as each seed finishes, so the parent can identify
+//! the seed that killed a worker without requesting seeds one by one. Every response includes the
+//! hash of the cell's inputs, which the parent checks.
 //!
-//! Unlike in a sweep, no seed is run twice: `verify` and `sweep` check a scenario's determinism.
+//! Unlike in a sweep, no seed is run twice. Use `verify` or `sweep` to check that a scenario is
+//! deterministic.
 
 use std::sync::Arc;
 
@@ -22,27 +23,27 @@ use crate::worker::child::{Ready, answer, requests, unexpected};
 /// The first argument of a study's worker.
 pub const COMMAND: &str = "gauge";
 
-/// The answer for a seed that could not be run.
+/// The response for a seed that could not be run.
 #[derive(Serialize, Deserialize)]
 pub struct NotRun {
     seed: u64,
-    /// The reason.
+    /// Why the seed could not be run.
     pub unrun: String,
 }
 
-/// Seeds of a cell.
+/// A request to run a range of seeds in one cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// The cell's place in the design.
+    /// The index of the cell.
     pub cell: usize,
     /// The first seed.
     pub from: u64,
-    /// The seed after the last.
+    /// The end of the seed range (exclusive).
     pub to: u64,
 }
 
 impl Request {
-    /// As it is sent.
+    /// Encodes the request as a line for the worker's stdin.
     pub fn line(self) -> String {
         format!("{} {} {}\n", self.cell, self.from, self.to)
     }
@@ -57,13 +58,13 @@ impl Request {
     }
 }
 
-/// The arguments of a worker that runs cells of `spec` and may hold `memory`.
+/// Returns the arguments for a worker that runs cells of `spec` with the given `memory` limit.
 pub fn arguments(spec: &StudySpec, memory: Size) -> Vec<String> {
     let fixed = [COMMAND.to_string(), spec.study.clone(), memory.0.to_string()];
     fixed.into_iter().chain(spec.arguments()).collect()
 }
 
-/// Answers requests until stdin ends.
+/// Handles requests until stdin is closed.
 pub fn serve(session: &Session, study: &str, arguments: &[String]) -> Result<(), Error> {
     let spec = StudySpec::from_arguments(study, arguments).ok_or_else(|| unexpected(arguments))?;
     let loaded = LoadedStudy::new(session, &spec)?;
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_survive_the_pipe() {
+    fn requests_round_trip() {
         let request = Request { cell: 3, from: 5, to: u64::MAX };
         assert_eq!(Request::parse(request.line().trim_end()), Some(request));
         assert_eq!(Request::parse("3 5"), None);

@@ -1,8 +1,9 @@
-//! Runs of several scenarios, each under a few seeds, whose results stay in memory. Seeds run in the worker
-//! processes that sweeps use, so what one of them does to its process costs that seed; one of twenty runs twice
-//! and must be the same. What this program has found already, in a scenario's sweep for CI, is not run again.
+//! Runs several scenarios with a few seeds each, and keeps the results in memory. Seeds run in
+//! worker processes as in a sweep, so a crash affects only one seed. One seed in twenty is run
+//! twice and must give the same result. Results that this build has already stored in a scenario's
+//! default sweep are reused.
 //!
-//! Left out: resuming. A batch takes minutes at most, and what was half done is worth nothing.
+//! Not supported: resuming. A batch takes minutes at most, and partial results are of no use.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -27,24 +28,24 @@ use crate::parallel::{Stop, each};
 use crate::result::SeedResult;
 use crate::session::Session;
 
-/// Wall time after which a seed without a result is taken to hang. The heaviest take a minute, and what
-/// becomes of them goes into pages that must not depend on the machine's speed.
+/// The wall time after which a seed is considered hung. It is generous, because the slowest seeds
+/// take a minute and the reports must not depend on the machine's speed.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// What to run.
+/// One entry of a batch: a scenario, its overrides and its seeds.
 pub struct Order {
-    /// As it is typed: a name or a path.
+    /// The scenario's name or path, as given by the user.
     pub asked: String,
-    /// With the settings below.
+    /// The loaded scenario, with `sets` applied.
     pub scenario: Arc<Scenario>,
-    /// Values in place of the scenario's own.
+    /// Scenario keys to override, and their values.
     pub sets: Vec<(String, String)>,
-    /// Half-open.
+    /// The seeds to run.
     pub seeds: Range<u64>,
 }
 
 impl Order {
-    /// A scenario under some seeds.
+    /// Loads the scenario and applies `sets`.
     pub fn new(
         session: &Session,
         asked: &str,
@@ -55,7 +56,8 @@ impl Order {
         Ok(Order { asked: asked.to_string(), scenario, sets, seeds })
     }
 
-    /// The order's `runs` as the result of a sweep, without anything that depends on this build or machine.
+    /// Converts this entry's `runs` to a sweep result that does not depend on the build or the
+    /// machine.
     pub fn summary(&self, session: &Session, runs: Runs) -> Result<SweepResult, Error> {
         Ok(SweepResult::new(session, &self.load(session)?, self.seeds.clone().into(), runs.tally))
     }
@@ -68,27 +70,27 @@ impl Order {
     }
 }
 
-/// What a scenario's seeds came to.
+/// The results of the seeds of one scenario.
 #[derive(Default)]
 pub struct Runs {
-    /// Their lines by seed.
+    /// The result of each seed.
     pub lines: BTreeMap<u64, SeedResult>,
-    /// Their sum.
+    /// The totals over all seeds.
     pub tally: Tally,
-    /// What they cost.
+    /// The peak wall time and memory of the runs.
     pub spent: Spent,
 }
 
-/// A measure over seeds.
+/// The values of a metric over a range of seeds.
 pub enum Measured {
-    /// All of them have it: in this unit.
+    /// Every seed has the metric. Holds the distribution and the unit.
     All(Spread, String),
-    /// Only so many of so many have it.
+    /// The metric is incomplete. Holds the number of seeds that have it, and the total.
     Some(usize, usize),
 }
 
 impl Runs {
-    /// The runs of `seeds` alone, or `None` if one of them is missing.
+    /// Returns only the runs of `seeds`, or `None` if one of them is missing.
     pub fn subset(&self, seeds: Range<u64>) -> Option<Runs> {
         let mut subset = Runs::default();
         for seed in seeds {
@@ -99,7 +101,7 @@ impl Runs {
         Some(subset)
     }
 
-    /// A measure over the seeds of a range.
+    /// Returns the values of the metric `name` over `seeds`.
     pub fn measure(&self, name: &str, seeds: &Range<u64>) -> Measured {
         let lines: Vec<&SeedResult> =
             self.lines.range(seeds.clone()).map(|(_, line)| line).collect();
@@ -114,7 +116,7 @@ impl Runs {
         }
     }
 
-    /// The kinds of work that some seed charged, in order.
+    /// Returns the sorted kinds of work for which any seed charged CPU time.
     pub fn charged(&self) -> Vec<String> {
         let details = self.lines.values().filter_map(|line| line.details.as_ref());
         let mut kinds: Vec<String> = details.flat_map(|details| details.charged.clone()).collect();
@@ -124,17 +126,17 @@ impl Runs {
     }
 }
 
-/// How far a batch is. Another thread may read it while the batch runs.
+/// The progress of a batch. Another thread may read it while the batch runs.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// Seeds that have a result.
+    /// The number of seeds that have a result.
     pub finished: AtomicU64,
-    /// Seeds that failed, in the orders that are complete.
+    /// The number of failed seeds in the completed entries.
     pub failed: AtomicU64,
 }
 
-/// Runs all orders on `jobs` worker processes: one after the other, or side by side if they have fewer
-/// seeds than there are workers. Returns `None` if `stop` ended the batch.
+/// Runs all entries on `jobs` worker processes. Entries run sequentially, or concurrently if they
+/// have fewer seeds than there are workers. Returns `None` if `stop` ended the batch.
 pub fn run(
     session: &Session,
     orders: &[Order],
@@ -188,7 +190,7 @@ fn run_order(
     Ok(Runs { lines, tally, spent })
 }
 
-/// The results of an order that this build has stored in the scenario's default sweep.
+/// Returns the results for an entry that this build has stored in the scenario's default sweep.
 fn stored(session: &Session, order: &Order) -> Result<BTreeMap<u64, SeedResult>, Error> {
     if !order.sets.is_empty() {
         return Ok(BTreeMap::new());

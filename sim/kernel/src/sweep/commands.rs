@@ -1,6 +1,9 @@
-//! The commands that a scenario runs as programs. Results depend on the files that those name as much as on
-//! the simulator's build, so a sweep must not resume after a server was rebuilt or a client's script changed.
-//! Not covered: files that a command only opens, such as libraries and imported modules.
+//! The external programs that a scenario runs. Results depend on their files as much as on the
+//! simulator's build, so a sweep must not resume after a server was rebuilt or a client script
+//! changed.
+//!
+//! Not covered: files that a program only opens at run time, such as libraries and imported
+//! modules.
 
 use std::path::{Path, PathBuf};
 
@@ -18,12 +21,13 @@ fn command_lines(scenario: &Scenario) -> impl Iterator<Item = &str> {
     commands.map(|value| value.value.as_str())
 }
 
-/// Whether any node or client of the scenario is a program.
+/// Returns whether any node or client of the scenario is an external program.
 pub fn has_programs(scenario: &Scenario) -> bool {
     command_lines(scenario).next().is_some()
 }
 
-/// A hash of each command's program and of the files among its arguments; `None` without programs.
+/// Hashes each command's executable and the files among its arguments. Returns `None` if the
+/// scenario has no programs.
 pub fn fingerprint(scenario: &Scenario) -> Option<String> {
     let files = |line: &str| {
         let words = line.split_whitespace().skip(1).map(|word| word.trim_matches(['\'', '"']));

@@ -1,4 +1,4 @@
-//! Everything that the caller of a sweep chooses.
+//! The options of a sweep.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,42 +13,44 @@ use crate::origin::{self, Origin};
 use crate::seeds::{self, Seeds, Shard};
 use crate::session::Session;
 
-/// The settings of a sweep of one scenario. Start from [`SweepConfig::new`] and change the fields.
+/// The options of a sweep of one scenario. Start from [`SweepConfig::new`] and change the fields.
 ///
-/// An option that changes the result of a seed belongs in [`RunSpec`], which is stored and sent to workers; one
-/// that judges results in [`Policy`]; one about resources in [`Workers`]; any other here.
+/// Options that change a seed's result belong in [`RunSpec`], which is stored and sent to workers.
+/// Options for evaluating results belong in [`Policy`], and resource limits in [`Workers`]. All
+/// others belong here.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SweepConfig {
-    /// What every seed runs.
+    /// The scenario and options that every seed runs with.
     pub spec: RunSpec,
     /// The seeds. The default is 0 up to the scenario's `ci.seeds`.
     pub seeds: Option<Range<u64>>,
-    /// Seeds from a file, in place of `seeds`.
+    /// A list of seeds from a file, used instead of `seeds`.
     pub list: Option<SeedList>,
-    /// The part of the seeds that this machine runs.
+    /// The subset of the seeds that this machine runs.
     pub shard: Shard,
-    /// Whether to start no seed after the scenario's `ci.seconds`, and to fail with fewer than `ci.seeds`.
+    /// Whether to stop starting seeds after the scenario's `ci.seconds`. The sweep then fails if
+    /// fewer than `ci.seeds` have finished.
     pub time_limited: bool,
     /// How seeds are run.
     pub workers: Workers,
     /// Where results are stored.
     pub directory: Directory,
-    /// What to do with results that are there already.
+    /// How to treat results that the directory already contains.
     pub resume: Resume,
-    /// Whether to rewrite kept plans that still fail as they did, with today's envelope.
+    /// Whether to update the `[envelope]` of saved plans that still fail in the same way.
     pub renew_plans: bool,
     /// Which seeds fail the sweep.
     pub policy: Policy,
 }
 
 impl SweepConfig {
-    /// The defaults, for a scenario's name or a path that ends in `.toml`.
+    /// Returns the default options for a scenario, given by name or by a path that ends in `.toml`.
     pub fn new(scenario: &str) -> SweepConfig {
         SweepConfig { spec: RunSpec::new(scenario), ..SweepConfig::default() }
     }
 
-    /// Refuses settings that the command line could not express.
+    /// Rejects options that the command line could not express.
     pub(super) fn validate(&self) -> Result<(), Error> {
         seeds::shard(&self.shard.to_string()).map_err(Error::usage)?;
         if let Some(range) = &self.seeds {
@@ -56,7 +58,7 @@ impl SweepConfig {
         }
         if self.workers.seed_timeout.is_some() && self.workers.isolation == Isolation::Threads {
             return Err(Error::usage(
-                "a thread cannot be ended, so `seed_timeout` needs `Isolation::Processes`",
+                "`seed_timeout` requires `Isolation::Processes`, because a thread cannot be killed",
             ));
         }
         Ok(())
@@ -67,26 +69,28 @@ impl SweepConfig {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub enum Directory {
-    /// Below [`Session::state`], under a name made of the scenario, seeds and options.
+    /// Under [`Session::state`], in a directory named after the scenario, seeds and options.
     #[default]
     Default,
-    /// In this directory. Results that it holds of the same executable, scenario and options are not run
-    /// again, so a node must not depend on anything else, such as a static that the caller sets.
+    /// In the given directory. Stored results for the same executable, scenario and options are
+    /// reused, so a node must not depend on anything else, such as a static that the caller sets.
     At(PathBuf),
-    /// In a subdirectory of this one that is named after the scenario.
+    /// In a subdirectory of the given directory, named after the scenario.
     Below(PathBuf),
 }
 
-/// What a sweep does with results that its directory already holds.
+/// How a sweep treats results that its directory already contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Resume {
-    /// Continues them, but starts over if the default directory is complete or of another build.
+    /// Resumes, but starts over if the default directory holds a complete sweep or results from a
+    /// different build.
     #[default]
     Auto,
-    /// Continues them, and never starts over.
+    /// Resumes if there are results, and never starts over.
     IfPresent,
-    /// Continues them or sums up those of another build, and fails if there are none.
+    /// Resumes, or summarises the results of a different build. Fails if there is no sweep to
+    /// resume.
     Required,
 }
 
@@ -96,14 +100,14 @@ pub enum Resume {
 pub struct Policy {
     /// How many seeds may end without a verdict.
     pub tolerance: Tolerance,
-    /// Kinds of failures that were seen before.
+    /// The known kinds of failure.
     pub known: BTreeSet<Kind>,
-    /// Whether the known kinds are excused.
+    /// Whether only failures that are not in `known` fail the sweep.
     pub new_only: bool,
 }
 
 impl Policy {
-    /// An empty tally for one of `shards` shards.
+    /// Returns an empty tally for one of `shards` shards.
     pub(super) fn tally(&self, shards: u64, is_cure: bool) -> Tally {
         let mut tally = Tally::of(shards, self.tolerance);
         tally.known = self.known.clone();
@@ -122,14 +126,14 @@ pub struct SeedList {
 }
 
 impl SeedList {
-    /// Reads the list, and the origins beside it.
+    /// Reads the list, and the file next to it that records which build each scenario failed with.
     pub fn read(path: &Path) -> Result<SeedList, Error> {
         let text = host::text::read(path)?;
         Ok(SeedList { path: path.into(), text, origins: origin::read_beside(path)? })
     }
 
-    /// Refuses a list that names only scenarios that do not exist, and warns of lines that will be skipped
-    /// because their scenario is not among the `swept`.
+    /// Rejects a list that names only nonexistent scenarios. Warns about lines that will be skipped
+    /// because their scenario is not in `swept`.
     pub fn check_names(&self, session: &Session, swept: &[String]) -> Result<(), Error> {
         let checked = seeds::check_names(&self.text, swept, &session.library.scenario_names());
         if let Some(why) = checked.map_err(|why| self.invalid(&why))? {
@@ -142,7 +146,8 @@ impl SeedList {
         Seeds::listed(&self.text, scenario, shard).map_err(|why| self.invalid(&why))
     }
 
-    /// The origin under which the seeds failed. Seeds of a different scenario are compared with that one.
+    /// Returns the build and scenario version with which the seeds failed. If the list has none for
+    /// `scenario`, returns that of another scenario in the list.
     pub(super) fn origin(&self, scenario: &str) -> Option<Origin> {
         self.origins.get(scenario).or(self.origins.values().next()).cloned()
     }

@@ -1,10 +1,12 @@
-//! What a sweep covers: pairs of the state of a node and the fault that met it there. A state is the node's
-//! role, alone and with each of: what it had said last, if that was just before; another fault that lay on
-//! it. So `leader, after snapshot_started` and `follower, under thread_stall` are states of any node that
-//! says such things, and no node has to list its own.
+//! Fault coverage of a sweep: the distinct pairs of a node's state and a fault that hit the node in
+//! that state.
 //!
-//! Pairs are read from the trace that a story is made of, and change nothing in a run. Left out: how many
-//! pairs there could be, which nobody knows; that their number stops growing is all that says enough.
+//! A state is the node's role, alone or combined with either its most recent event or another
+//! active fault. Examples are `leader, after snapshot_started` and `follower, under thread_stall`.
+//! States come from the events that a node emits, so a node does not have to declare them.
+//!
+//! Pairs are computed from the timeline's trace and do not affect the run. The number of possible
+//! pairs is unknown, so the only sign of sufficient coverage is that the count stops growing.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +16,14 @@ use seed::plan::Fired;
 
 use crate::result::SeedResult;
 
-/// What a node said so shortly before a fault it is still about.
+/// An event is part of a node's state if it occurred at most this long before the fault.
 const JUST_NS: Time = 10_000_000;
 
-/// State and fault.
+/// A node's state, and the kind of fault that hit it.
 pub type Pair = (String, String);
 
-/// The pairs of a run with a short trace, and when each was first reached.
+/// Returns the pairs that a run reached, each with the time of its first occurrence. The run needs
+/// a short trace.
 pub fn pairs(outcome: &Outcome) -> BTreeMap<Pair, Time> {
     let mut pairs = BTreeMap::new();
     for fault in &outcome.fired {
@@ -36,12 +39,12 @@ pub fn pairs(outcome: &Outcome) -> BTreeMap<Pair, Time> {
     pairs
 }
 
-/// Whether a node says this itself.
+/// Returns whether a node emitted this trace line, as opposed to the simulator.
 fn is_nodes(line: &Line) -> bool {
     !matches!(line.source, "fault" | "host" | "phase")
 }
 
-/// The states in which a fault found a host.
+/// Returns the states that `host` was in when `fault` hit it.
 fn states(before: &[Line], all: &[Fired], (fault, host): (&Fired, &String)) -> Vec<String> {
     let number = host.strip_prefix('n').and_then(|n| n.parse::<usize>().ok()?.checked_sub(1));
     let role = match number.and_then(|n| before.last()?.marks.get(n)) {
@@ -62,20 +65,20 @@ fn states(before: &[Line], all: &[Fired], (fault, host): (&Fired, &String)) -> V
     [role.to_string()].into_iter().chain(after).chain(under).collect()
 }
 
-/// Pairs over many seeds.
+/// The state and fault pairs reached over many seeds.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Coverage {
-    /// Seeds that reported their pairs.
+    /// The number of seeds that reported coverage.
     pub seeds: u64,
-    /// In how many seeds each was reached, and the first of them.
+    /// For each pair, the number of seeds that reached it and the first such seed.
     pub pairs: BTreeMap<Pair, (u64, u64)>,
-    /// How many pairs there were after 10, 100, 1,000 seeds, and so on.
+    /// The number of distinct pairs after 10, 100, 1,000 seeds, and so on.
     pub growth: Vec<(u64, usize)>,
 }
 
 impl Coverage {
-    /// Adds a seed, if it reports its pairs.
+    /// Adds the pairs of a seed, if it reported any coverage.
     pub(super) fn add(&mut self, run: &SeedResult) {
         let Some(pairs) = &run.coverage else { return };
         for pair in pairs {
@@ -95,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_is_a_role_with_what_was_just_said_and_what_lies_on_it() {
+    fn state_combines_role_with_recent_event_and_active_faults() {
         let line = |at, host: &str, word| {
             let host = host.to_string();
             let text = String::new();

@@ -1,5 +1,5 @@
-//! Opens the directory of a sweep, and decides whether the results in it may be continued. Results of another
-//! build are never mixed with new ones, but `merge` and `--resume` sum them up.
+//! Opens the directory of a sweep, and decides whether the sweep in it can be resumed. Results from
+//! a different build are never mixed with new ones, but `merge` and `--resume` can summarise them.
 
 use std::fs;
 use std::path::Path;
@@ -14,11 +14,11 @@ use crate::result_store::{
 /// A directory that is open for writing.
 pub struct Opened {
     pub ledger: ResultFile,
-    /// The results that were there.
+    /// The results that were already stored.
     pub lines: Lines,
-    /// How many damaged lines were dropped.
+    /// The number of corrupt lines that were dropped.
     pub damaged: usize,
-    /// The stored envelope, if it is another build's. Nothing may be added then.
+    /// The stored envelope, if it is from a different build. In that case no results may be added.
     pub other: Option<Envelope>,
 }
 
@@ -42,15 +42,16 @@ pub fn open(dir: &Path, envelope: &Envelope, foreign: Foreign) -> Result<Opened,
     {
         check_format(dir, &stored_bytes.unwrap_or_default(), SCHEMA)?;
         let why = if stored.same_build(envelope) || !stored.same_request(envelope) {
-            "holds a sweep of another scenario or options; name another --out, or remove it"
+            "contains a sweep of another scenario or options; choose another --out, or delete \
+             the directory"
         } else if foreign == Foreign::Demand {
             let (lines, damaged) = parse(&bytes);
             let ledger = ResultFile::reopen(dir, lock, bytes.len())?;
             return Ok(Opened { ledger, lines, damaged, other: Some(stored) });
         } else {
-            "holds results of another build of this program, or of the programs under test, which are \
-             not mixed with new ones; `merge` sums them up as they are; to sweep anew, name another \
-             --out, or remove it"
+            "contains results from another build of this program or of the programs under test, \
+             which cannot be mixed with new results; use `merge` to summarise them, or start \
+             over by choosing another --out or deleting the directory"
         };
         return Err(Error::data(format!("{}: {why}", dir.display())));
     }
@@ -59,18 +60,21 @@ pub fn open(dir: &Path, envelope: &Envelope, foreign: Foreign) -> Result<Opened,
     Ok(Opened { ledger, lines, damaged, other: None })
 }
 
-/// Reads a directory without locking it: its envelope, its results, and how many lines were damaged.
+/// Reads a directory without locking it. Returns its envelope, its results and the number of
+/// corrupt lines.
 pub fn look(dir: &Path) -> Result<(Envelope, Lines, usize), Error> {
     let path = dir.join("envelope.json");
     let bytes = read(&path)?.unwrap_or_default();
     check_format(dir, &bytes, SCHEMA)?;
-    let envelope = serde_json::from_slice(&bytes)
-        .map_err(|_| Error::data(format!("{}: no envelope of a sweep", path.display())))?;
+    let envelope = serde_json::from_slice(&bytes).map_err(|_| {
+        Error::data(format!("{}: missing, or not a valid sweep envelope", path.display()))
+    })?;
     let (lines, damaged) = parse(&read(&dir.join("results.jsonl"))?.unwrap_or_default());
     Ok((envelope, lines, damaged))
 }
 
-/// Parses the stored line of a seed. Its checksum was right, so a failure means that another version wrote it.
+/// Parses the stored line of a seed. Its checksum is valid, so a parse error means that another
+/// version wrote it.
 pub fn parse_result(seed: u64, line: &str) -> Result<SeedResult, Error> {
     SeedResult::parse(line).map_err(|why| {
         Error::data(format!(
@@ -95,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_continued_only_under_its_own_envelope() {
+    fn sweep_resumes_only_with_a_matching_envelope() {
         let dir = std::env::temp_dir().join(format!("wavetank-ledger-{}", std::process::id()));
         let _ = fs::remove_dir_all(&dir);
         let one = of_build("1");
@@ -129,14 +133,14 @@ mod tests {
         changed.sweep.arguments = vec!["--set".to_string(), "a=1".to_string()];
         let refused = open(&dir, &changed, Foreign::Demand).err().unwrap();
         assert!(refused.text.contains("another scenario or options"));
-        assert_eq!(look(&dir).unwrap().0, one, "it stays as it is");
+        assert_eq!(look(&dir).unwrap().0, one, "the stored envelope is unchanged");
         fs::remove_dir_all(&dir).unwrap();
         assert_eq!(open(&dir, &one, Foreign::Demand).err().unwrap().code, exit::DATA);
-        assert!(!dir.exists(), "a directory that is not there is not created");
+        assert!(!dir.exists(), "a missing directory is not created");
     }
 
     #[test]
-    fn results_of_a_later_format_are_refused_by_both_who_read_them() {
+    fn newer_format_is_rejected_by_open_and_by_unlocked_read() {
         let dir = std::env::temp_dir().join(format!("wavetank-later-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let later = json!({"schema": SCHEMA + 1, "tool": "9.1.0", "program": 1});
@@ -152,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_that_cannot_be_read_is_an_error_and_not_a_verdict() {
+    fn unreadable_result_is_an_error() {
         let error = parse_result(3, &line(3)).unwrap_err();
         assert!(error.text.starts_with("the stored result of seed 3 cannot be read"), "{error}");
     }

@@ -1,5 +1,6 @@
-//! `envelope.json` of a sweep: what its results depend on, and what was asked for. Results are only continued
-//! under the same build, scenario values and options; the seeds may differ each time.
+//! The `envelope.json` of a sweep, which records the inputs that its results depend on, and its
+//! command line. A sweep only resumes with the same build, scenario values and options. The seeds
+//! may differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,16 +24,16 @@ pub struct Envelope {
     pub schema: u64,
     /// The version of Wavetank.
     pub tool: String,
-    /// A hash of the executable, followed by one of the programs under test.
+    /// A hash of the executable, followed by a hash of the programs under test.
     pub program: String,
     /// The scenario's name.
     pub scenario: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario_hash: Option<String>,
-    /// A hash of each table of the scenario, to tell where two scenarios differ.
+    /// A hash of each top-level table of the scenario, used to report where two scenarios differ.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tables: Option<BTreeMap<String, String>>,
-    /// [`LoadedSpec::contents`].
+    /// The value of [`LoadedSpec::inputs_hash`].
     pub contents: String,
     /// A hash of the seeds, if they came from a list.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,14 +48,14 @@ pub struct Request {
     /// The scenario's name or path.
     pub asked: String,
     pub arguments: Vec<String>,
-    /// `A..B`.
+    /// The seed range, as `A..B`.
     pub seeds: String,
-    /// `I/N`.
+    /// The shard, as `I/N`.
     pub shard: String,
 }
 
 impl Envelope {
-    /// The envelope of a sweep of these seeds by this executable.
+    /// Returns the envelope for a sweep of `seeds` by this executable.
     pub fn new(loaded: &LoadedSpec, seeds: &Seeds) -> Result<Envelope, Error> {
         fn table_of(key: &str) -> &str {
             key.split('.').next().unwrap_or_default()
@@ -88,22 +89,23 @@ impl Envelope {
         })
     }
 
-    /// Whether the same executable and the same programs under test produced both.
+    /// Returns whether both envelopes have the same executable and the same programs under test.
     pub fn same_build(&self, other: &Envelope) -> bool {
         self.tool == other.tool && self.program == other.program
     }
 
-    /// Whether both name the same scenario and arguments.
+    /// Returns whether both envelopes have the same scenario name and arguments.
     pub fn same_request(&self, other: &Envelope) -> bool {
         self.scenario == other.scenario && self.sweep.arguments == other.sweep.arguments
     }
 
-    /// Whether results of both may be mixed: everything but the request is the same.
+    /// Returns whether the results of both envelopes may be mixed, which requires that only the
+    /// command line differs.
     pub fn same_inputs(&self, other: &Envelope) -> bool {
         Envelope { sweep: other.sweep.clone(), ..self.clone() } == *other
     }
 
-    /// The origin of the results.
+    /// The version, build and scenario hash that produced the results.
     pub fn origin(&self) -> Origin {
         let or_unknown = |part: &str| if part.is_empty() { "unknown" } else { part }.to_string();
         Origin {

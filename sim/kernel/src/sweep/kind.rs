@@ -1,9 +1,11 @@
-//! A kind of failure: what stays the same of it under another seed, and after another commit. That is its
-//! class, its check, and its place: how the check's sentence begins, without whatever has a digit in it. So
-//! hosts, terms, keys and lines of code fall away, and two ways to break one claim stay two.
+//! Groups failures into kinds that are stable across seeds and commits. A kind consists of the
+//! class, the check and the `place`: the start of the violation's text, with every word that
+//! contains a digit masked. This ignores hosts, terms, keys and line numbers, but still
+//! distinguishes two ways of violating one invariant.
 //!
-//! A file of known kinds has a line of JSON for each: `{scenario, class, check, place}`, and `format` if that
-//! is not 1. Left out: causes; two defects that break a claim in the same words are one kind.
+//! A file of known kinds has one JSON object per line: `{scenario, class, check, place}`, plus
+//! `format` if it is not 1. Root causes are not analysed, so two bugs that produce the same text
+//! are one kind.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,12 +14,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 
-/// Words of a sentence that make its place.
+/// The number of words of a violation's text that identify its kind.
 const PLACE_WORDS: usize = 16;
-/// The format that is read.
+/// The supported version of the file format.
 const FORMAT: u64 = 1;
 
-/// What failures have in common that are one finding.
+/// The identity of a failure, used to group duplicates.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Kind {
     /// The scenario's name.
@@ -30,16 +32,16 @@ pub struct Kind {
     pub place: String,
 }
 
-/// Where a violation was, by its sentence.
+/// Normalises a violation's text into the `place` of its kind.
 pub(super) fn place(text: &str) -> String {
     let has_digit = |part: &str| part.contains(|c: char| c.is_ascii_digit());
-    // Of `src/log.rs:12:5` the file stays.
+    // Reduce a source location such as `src/log.rs:12:5` to its file.
     let word = |word| match str::split_once(word, ".rs:") {
         Some((file, _)) => file,
         None if has_digit(word) || word == "absent" => "#",
         None => word,
     };
-    // What follows a semicolon is detail.
+    // Text after a semicolon is detail, and is ignored.
     let mut words: Vec<&str> =
         text.split(';').next().unwrap_or(text).split_whitespace().map(word).collect();
     words.dedup();
@@ -47,7 +49,7 @@ pub(super) fn place(text: &str) -> String {
     words.join(" ")
 }
 
-/// The kinds of a file; one that is not there has none.
+/// Reads a file of known kinds. A missing file counts as empty.
 pub fn read(path: &Path) -> Result<BTreeSet<Kind>, Error> {
     if !path.exists() {
         return Ok(BTreeSet::new());
@@ -57,11 +59,12 @@ pub fn read(path: &Path) -> Result<BTreeSet<Kind>, Error> {
             serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
         match value["format"].as_u64() {
             None | Some(FORMAT) => {
-                serde_json::from_value(value).map_err(|e| format!("no kind of failure: {e}"))
+                serde_json::from_value(value).map_err(|e| format!("not a valid known failure: {e}"))
             }
-            Some(other) => {
-                Err(format!("format {other}; this program reads {FORMAT}, use a later one"))
-            }
+            Some(other) => Err(format!(
+                "unsupported format {other}; this version reads format {FORMAT}, so use a \
+                     newer version"
+            )),
         }
     };
     let text = host::text::read(path)?;
@@ -70,7 +73,7 @@ pub fn read(path: &Path) -> Result<BTreeSet<Kind>, Error> {
     lines.map(|(number, line)| one(line).map_err(|why| at(number, why))).collect()
 }
 
-/// Kinds as their file has them.
+/// Serialises kinds in the format that [`read`] parses.
 pub fn text<'a>(kinds: impl IntoIterator<Item = &'a Kind>) -> String {
     kinds.into_iter().map(crate::json::line).collect()
 }
@@ -80,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_the_same_under_other_numbers_and_not_under_other_words() {
+    fn signature_ignores_numbers_but_not_words() {
         let voted = place("n5 voted for n4 and, after its power loss, for n5 (term 2)");
         assert_eq!(voted, "# voted for # and, after its power loss, for # (term #");
         assert_eq!(voted, place("n1 voted for n12 and, after its power loss, for n3 (term 40)"));

@@ -1,13 +1,14 @@
-//! Merging: the folders of a sweep's shards become the folder of the whole sweep, and are
-//! summed up as the sweep itself would have been: same summary, same exit code. The folders must be of one
-//! program, scenario and options. The summary is made of the scenario as it is here, so that must be the same
-//! too; results of another build of the program are summed up all the same, and that is said, with what
-//! differs (`other_build`). Seeds and shards may be any.
+//! Merges the directories of a sweep's shards into one, with the same summary and exit code as an
+//! unsharded sweep. The directories must have the same build, scenario and options, but may have
+//! any seeds and shards. The summary uses the local scenario, so that must match too. Results from
+//! a different build are still summarised, with a message that lists the differences (see
+//! `other_build`).
 //!
-//! A seed that is in several folders must have the same result in all of them; else it is `flaky` (exit 4).
-//! A seed that is in none, between the first and the last that were asked for, is named, and the merged
-//! sweep is then `unknown` (exit 6) unless something worse was found. So is each shard that lacks seeds, with
-//! the line that finishes it. A folder that holds no sweep is bad input (exit 65), after all that is told.
+//! A seed that appears in several directories must have the same result in each, or it is `flaky`
+//! (exit code 4). Seeds that are missing from the requested range are listed, and make the merged
+//! sweep `unknown` (exit code 6) unless there is a worse failure. Each incomplete shard is listed
+//! with the command that finishes it. A directory without a sweep is invalid input (exit code 65),
+//! but the other results are reported first.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -31,21 +32,22 @@ use crate::seeds::{Seeds, Shard, seeds, shard};
 use crate::session::Session;
 use crate::{json, kept};
 
-/// Missing seeds that are named.
+/// The maximum number of missing seeds that are listed.
 const NAMED_MAX: usize = 10;
 
-/// What the folders hold together.
+/// The combined contents of the input directories.
 struct Union {
     envelope: Envelope,
     seeds: Seeds,
     lines: Lines,
-    /// The folders that hold a sweep, each with the seeds that it was for.
+    /// The directories that contain a sweep, each with its requested seeds.
     parts: Vec<(PathBuf, Seeds)>,
-    /// The folders that hold none.
+    /// The directories that contain no sweep.
     empty: Vec<PathBuf>,
 }
 
-/// Merges the sweeps in `dirs` into `out` and sums them up. `observer` receives every seed, in order.
+/// Merges the sweeps in `dirs` into `out` and summarises them. `observer` receives every seed, in
+/// order.
 pub fn merge(
     session: &Session,
     dirs: &[PathBuf],
@@ -75,7 +77,7 @@ pub fn merge(
     let mut gaps = Vec::from_iter(missing(&union));
     gaps.extend(incomplete_shards(&union, &spec, session.registry.program()));
     gaps.extend(union.empty.iter().cloned().map(Gap::Directory));
-    // Plans that this build replays say nothing about the results of another.
+    // Replaying saved plans with this build proves nothing about the results of a different build.
     let kept = match other_build {
         Some(_) => Vec::new(),
         None => kept::replay(session, &spec.scenario, scenario, false)?,
@@ -93,17 +95,17 @@ pub fn merge(
     })
 }
 
-/// Refuses to write into a folder that is read.
+/// Rejects an output directory that is also an input.
 fn refuse_overlap(dirs: &[PathBuf], out: &Path) -> Result<(), Error> {
     let place = |dir: &Path| std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_path_buf());
     if dirs.iter().any(|dir| place(dir) == place(out)) {
-        let text = format!("{}: --out is one of the folders to merge", out.display());
+        let text = format!("{}: --out must not be one of the directories to merge", out.display());
         return Err(Error::usage(text));
     }
     Ok(())
 }
 
-/// Says so if the results are another build's; refuses those of another scenario.
+/// Reports results from a different build, and rejects results of a different scenario.
 fn other_build(
     session: &Session,
     then: &Envelope,
@@ -115,7 +117,7 @@ fn other_build(
         Some(other) => session.note(&other.note(dir, &now.scenario)),
         None if then.same_inputs(now) => {}
         None => {
-            let text = "was swept with another scenario or plan than are here";
+            let text = "the scenario or plan has changed since this sweep was run";
             return Err(Error::data(format!("{}: {text}", dir.display())));
         }
     }
@@ -135,14 +137,17 @@ fn union(session: &Session, dirs: &[PathBuf]) -> Result<Union, Error> {
         }
         let (envelope, lines, damaged) = look(dir)?;
         if envelope.listed.is_some() {
-            let text = "holds seeds of --seeds-from, which are no range and are not merged";
+            let text = "a sweep that used --seeds-from cannot be merged, because its seeds are not a \
+                 range";
             return Err(Error::data(format!("{}: {text}", dir.display())));
         }
         if damaged > 0 {
-            session.note(&format!("{}: {damaged} damaged lines are left out\n", dir.display()));
+            let corrupt = host::human::counted(damaged, "corrupt lines");
+            session.note(&format!("{}: skipped {corrupt}\n", dir.display()));
         }
-        let range = seeds(&envelope.sweep.seeds)
-            .map_err(|why| Error::data(format!("{}: envelope: {why}", dir.display())))?;
+        let range = seeds(&envelope.sweep.seeds).map_err(|why| {
+            Error::data(format!("{}: invalid envelope.json: {why}", dir.display()))
+        })?;
         let of = shard(&envelope.sweep.shard);
         let part = (dir.clone(), Seeds::of(range.clone(), of.unwrap_or_default()));
         let Some(union) = &mut all else {
@@ -159,7 +164,8 @@ fn union(session: &Session, dirs: &[PathBuf]) -> Result<Union, Error> {
             let first = union.parts[0].0.display();
             let dir = dir.display();
             return Err(Error::data(format!(
-                "{dir}: holds a sweep of another program, scenario or options than {first}"
+                "{dir}: cannot be merged with {first}, because the build, scenario or options \
+                 differ"
             )));
         }
         union.parts.push(part);
@@ -169,7 +175,7 @@ fn union(session: &Session, dirs: &[PathBuf]) -> Result<Union, Error> {
             add(&mut union.lines, seed, line)?;
         }
     }
-    let mut union = all.ok_or_else(|| Error::usage("merge what?"))?;
+    let mut union = all.ok_or_else(|| Error::usage("no directories to merge"))?;
     union.empty = empty;
     let range = &union.seeds.range;
     union.envelope.sweep.seeds = format!("{range:?}");
@@ -179,7 +185,7 @@ fn union(session: &Session, dirs: &[PathBuf]) -> Result<Union, Error> {
     Ok(union)
 }
 
-/// Adds a result; one that contradicts what is there makes both worthless.
+/// Adds a result. If it contradicts an earlier result for the seed, the seed becomes flaky.
 fn add(lines: &mut Lines, seed: u64, text: String) -> Result<(), Error> {
     match lines.entry(seed) {
         Entry::Vacant(place) => {
@@ -195,22 +201,23 @@ fn add(lines: &mut Lines, seed: u64, text: String) -> Result<(), Error> {
     Ok(())
 }
 
-/// What the sweep that wrote an envelope ran.
+/// Reconstructs the run spec of the sweep that wrote `envelope`.
 fn stored_spec(envelope: &Envelope) -> Result<RunSpec, Error> {
     let request = &envelope.sweep;
     let spec = RunSpec::from_arguments(&request.asked, &request.arguments);
     spec.filter(|spec| !spec.scenario.is_empty())
-        .ok_or_else(|| Error::data("envelope: it does not say what was swept"))
+        .ok_or_else(|| Error::data("envelope.json does not record a valid scenario and arguments"))
 }
 
-/// Seeds that no folder has.
+/// Returns the seeds that are in none of the directories.
 fn missing(Union { seeds, lines, .. }: &Union) -> Option<Gap> {
     let count = seeds.count().saturating_sub(lines.len() as u64);
     let absent = seeds.range.clone().filter(|seed| !lines.contains_key(seed));
     (count > 0).then(|| Gap::Seeds { count, first: absent.take(NAMED_MAX).collect() })
 }
 
-/// Shards that lack seeds; nothing unless all folders are of one sweep.
+/// Returns the shards that have missing seeds. Returns nothing unless all directories are shards of
+/// the same sweep.
 fn incomplete_shards(
     Union { lines, parts, .. }: &Union,
     spec: &RunSpec,
@@ -240,7 +247,7 @@ fn incomplete_shards(
     (1..=shard.of).filter_map(one).collect()
 }
 
-/// The folder of another shard, as it would be called beside that of this one.
+/// Guesses the directory of shard `other`, given that `dir` is the directory of shard `own`.
 fn sibling(dir: &Path, own: u64, other: u64) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
@@ -260,7 +267,7 @@ mod tests {
     use crate::result::SeedResult;
 
     #[test]
-    fn results_of_a_seed_agree_or_are_flaky() {
+    fn conflicting_results_make_a_seed_flaky() {
         let line = |seed: u64, digest: &str| {
             json::to_string(&SeedResult {
                 digest: digest.to_string(),
@@ -284,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn an_envelope_must_say_what_was_swept() {
+    fn envelope_without_a_scenario_is_rejected() {
         let mut envelope = Envelope::default();
         assert!(stored_spec(&envelope).is_err());
         envelope.sweep.asked = "a/b.toml".to_string();

@@ -1,6 +1,7 @@
-//! Results of another build of the program. They are summed up as they are and never mixed with new ones, for
-//! nobody could tell then whose they are. The summary is made of the scenario as it is here, and that may
-//! have changed since: which of its tables differ is told, as far as the results say of what they were made.
+//! Results from a different build of the simulator. They can be summarised, but are never mixed
+//! with new results, because their origin would be lost. The summary uses the current scenario,
+//! which may have changed since. The tables that differ are reported if the envelope records their
+//! hashes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,21 +9,23 @@ use std::path::Path;
 use super::envelope::Envelope;
 use crate::origin::Origin;
 
-/// Tables that are named to people.
+/// The maximum number of differing tables that a message lists.
 const NAMED_MAX: usize = 8;
 
-/// The build that results are of, if it is not this one.
+/// Describes stored results that were produced by a different build.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OtherBuild {
     /// The build and scenario of the results.
     pub origin: Origin,
-    /// Tables of the scenario that have other values here; `None` if the results do not say.
+    /// The scenario tables whose values have changed since. `None` if the envelope does not record
+    /// enough to tell.
     pub differs: Option<Vec<String>>,
 }
 
 impl OtherBuild {
-    /// Of the envelope that results have, and the one that they would have here.
+    /// Compares the stored envelope with that of this build. Returns `None` if the builds are the
+    /// same.
     pub(super) fn of(there: &Envelope, here: &Envelope) -> Option<OtherBuild> {
         if there.same_build(here) {
             return None;
@@ -38,7 +41,7 @@ impl OtherBuild {
         Some(OtherBuild { origin: there.origin(), differs })
     }
 
-    /// A line for people.
+    /// Returns the message that tells the user about the different build.
     pub(super) fn note(&self, dir: &Path, scenario: &str) -> String {
         let dir = dir.display();
         let version = &self.origin.version;
@@ -47,13 +50,14 @@ impl OtherBuild {
             Some(keys) => {
                 let more = if keys.len() > NAMED_MAX { ", ..." } else { "" };
                 let named = &keys[..keys.len().min(NAMED_MAX)];
-                format!(", where other values hold in {}{more}", named.join(", "))
+                format!(", which has different values in {}{more}", named.join(", "))
             }
-            None => ", where other values may hold".to_string(),
+            None => ", which may have different values".to_string(),
         };
         format!(
-            "{dir}: swept by another build of this program, version {version}, or of the programs under \
-             test; summed up by {scenario} as it is here{differs}\n"
+            "{dir}: these results are from another build of this program (version {version}) or \
+             of the programs under test; summarising them with the current scenario \
+             {scenario}{differs}\n"
         )
     }
 }
@@ -63,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_differs_is_told_as_far_as_it_is_known() {
+    fn changed_tables_are_reported_if_known() {
         let envelope = |program: &str, contents: &str, ci: &str| Envelope {
             program: program.to_string(),
             contents: contents.to_string(),
@@ -77,13 +81,13 @@ mod tests {
         };
         assert_eq!(OtherBuild::of(&here, &here), None);
         let (text, differs) = of(envelope("2", "1", "9"));
-        assert!(text.ends_with("summed up by swarm as it is here\n"), "{text}");
+        assert!(text.ends_with("with the current scenario swarm\n"), "{text}");
         assert_eq!(differs, Some(Vec::new()));
         let (text, differs) = of(envelope("2", "2", "8"));
-        assert!(text.ends_with("where other values hold in ci\n"), "{text}");
+        assert!(text.ends_with("which has different values in ci\n"), "{text}");
         assert_eq!(differs, Some(vec!["ci".to_string()]));
         let (text, differs) = of(Envelope { tables: None, ..envelope("2", "2", "8") });
-        assert!(text.ends_with("where other values may hold\n"), "{text}");
+        assert!(text.ends_with("which may have different values\n"), "{text}");
         assert_eq!(differs, None);
     }
 }

@@ -20,25 +20,25 @@ use crate::session::Session;
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct SweepResult {
-    /// What was run.
+    /// The scenario name and options that every seed ran with.
     pub spec: RunSpec,
-    /// The scenario, with the spec's settings.
+    /// The scenario, with the spec's overrides applied.
     pub scenario: Arc<Scenario>,
     /// The command that starts this program, for the commands that a report suggests.
     pub program: &'static str,
-    /// The seeds that were asked for.
+    /// The requested seeds.
     pub seeds: Seeds,
-    /// Sums over the seeds that finished.
+    /// The totals over the finished seeds.
     pub tally: Arc<Tally>,
-    /// The scenario's kept plans, which were replayed first.
+    /// The results of replaying the scenario's saved plans before the sweep.
     pub kept: Vec<Replayed>,
-    /// What is missing from merged results.
+    /// The seeds, shards and directories that are missing from merged results.
     pub gaps: Vec<Gap>,
     /// The build that ran the seeds; `None` for output that must not depend on it.
     pub origin: Option<Origin>,
-    /// Set if that build is not this one.
+    /// Set if the results are from a different build than the running one.
     pub other_build: Option<OtherBuild>,
-    /// A warning that listed seeds, which were recorded as failures, have passed.
+    /// A warning that seeds from a list of recorded failures have now passed.
     pub warning: Option<String>,
     /// The exit code of an interrupt or error that ended the sweep early.
     pub aborted: Option<i32>,
@@ -48,29 +48,30 @@ pub struct SweepResult {
     pub results: PathBuf,
 }
 
-/// Something that merged results lack.
+/// A missing part of a merged sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Gap {
-    /// Seeds in the range that no directory has.
+    /// Seeds in the range that are in none of the directories.
     Seeds {
-        /// How many.
+        /// The number of missing seeds.
         count: u64,
-        /// The first of them.
+        /// The first few missing seeds.
         first: Vec<u64>,
     },
-    /// A shard that lacks seeds.
+    /// A shard with missing seeds.
     Shard {
         /// The shard.
         shard: Shard,
-        /// How many seeds it has.
+        /// The number of seeds that have finished.
         finished: u64,
-        /// How many it should have.
+        /// The number of seeds in the shard.
         total: u64,
         /// The command that finishes it.
         command: String,
     },
-    /// A directory without a sweep. It may have been for seeds beyond all others, which leave no other gap.
+    /// A directory without a sweep. It is reported separately because its seeds may be outside the
+    /// merged range, where they would not be noticed as missing.
     Directory(PathBuf),
 }
 
@@ -104,7 +105,7 @@ impl SweepResult {
         self.aborted.unwrap_or_else(found)
     }
 
-    /// What the exit code would be if no seed had failed.
+    /// The exit code that the sweep would have if no seed had failed.
     pub fn exit_code_without_seeds(&self) -> i32 {
         let aborted = self.aborted.unwrap_or(exit::OK);
         worst([self.tally.whole_code(&self.scenario), self.code_beside_tally(), aborted])

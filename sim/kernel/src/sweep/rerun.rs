@@ -1,20 +1,23 @@
-//! Second runs within a sweep: every seed that fails, and one of twenty of the others, is run once more in
-//! another worker, after other seeds and in perturbed surroundings, and must give the same line, digest and
-//! all. Which of the others depends on the seed alone, so an interrupted sweep asks for the same ones. What
-//! differs is `flaky`, a verdict of its own: neither of its runs can be believed. A second run leaves
-//! `again` in the line of its seed: `same` or `differs`.
+//! The determinism check of a sweep. Every failing seed, and one in twenty of the others, is run a
+//! second time: in another worker, after other seeds and in a perturbed environment. Both runs must
+//! produce the same result, including the digest. The selection depends only on the seed, so a
+//! resumed sweep selects the same seeds.
 //!
-//! Left out: seeds whose worker died or took too long. Each had its second run at once, in a fresh worker.
+//! If the runs differ, neither can be trusted and the verdict is `flaky`. The result's `again`
+//! field records `same` or `differs`.
+//!
+//! Seeds whose worker died or timed out are not selected, because they were already retried in a
+//! new worker.
 
 use seed::digest::Digest;
 use seed::outcome::{Class, Verdict, Violation};
 
 use crate::result::{Rerun, SeedResult};
 
-/// One of so many seeds that do not fail is run again.
+/// One in this many non-failing seeds is run a second time.
 const ONE_OF: u128 = 20;
 
-/// Whether a result wants a second run.
+/// Returns whether the seed must be run a second time.
 pub fn wanted(run: &SeedResult) -> bool {
     run.ran() && (run.verdict == Verdict::Fail || chosen(run.seed))
 }
@@ -25,7 +28,7 @@ fn chosen(seed: u64) -> bool {
     u128::from_str_radix(&digest.hex(), 16).is_ok_and(|hash| hash.is_multiple_of(ONE_OF))
 }
 
-/// The result of a seed that was run twice.
+/// Combines the two runs of a seed into one result, which is flaky if they differ.
 pub fn compare(first: SeedResult, second: &SeedResult) -> SeedResult {
     if first == *second {
         return SeedResult { again: Some(Rerun::Same), ..first };
@@ -40,7 +43,7 @@ pub fn compare(first: SeedResult, second: &SeedResult) -> SeedResult {
     run
 }
 
-/// One sentence about two runs that are not the same.
+/// Describes how two runs differ, in one sentence.
 fn difference(a: &SeedResult, b: &SeedResult) -> String {
     let describe = |run: &SeedResult| {
         let class = run.class.map_or(String::new(), |class| format!(" {}", class.word()));
@@ -70,15 +73,18 @@ mod tests {
     }
 
     #[test]
-    fn every_failure_and_one_of_twenty_others() {
+    fn every_failure_and_one_in_twenty_passes_is_rerun() {
         let passing = (0..20_000).filter(|seed| wanted(&run(*seed, Verdict::Pass, "ab"))).count();
         assert!((900..1_100).contains(&passing), "{passing} of 20000");
         assert!((0..100).all(|seed| wanted(&run(seed, Verdict::Fail, "ab"))));
-        assert!((0..100).all(|seed| !wanted(&run(seed, Verdict::Fail, ""))), "a worker died of it");
+        assert!(
+            (0..100).all(|seed| !wanted(&run(seed, Verdict::Fail, ""))),
+            "a seed that killed its worker is not rerun"
+        );
     }
 
     #[test]
-    fn a_difference_of_any_kind_is_flaky() {
+    fn any_difference_is_flaky() {
         let first = run(3, Verdict::Pass, "abcdefabcdefabcdef");
         let same = compare(first.clone(), &first);
         assert_eq!((same.again, same.verdict), (Some(Rerun::Same), Verdict::Pass));

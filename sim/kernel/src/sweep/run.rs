@@ -1,4 +1,5 @@
-//! A sweep from start to end: load the scenario, open the directory, replay kept plans, run the missing seeds.
+//! Runs a sweep: loads the scenario, opens the directory, replays saved plans and runs the missing
+//! seeds.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,7 @@ use crate::result_store::{Foreign, Lines};
 use crate::seeds::Seeds;
 use crate::session::Session;
 
-/// A sweep whose scenario and options have been checked, and which has not touched any file yet.
+/// A sweep whose scenario and options have been validated, but which has not written any files yet.
 pub struct Sweep<'a> {
     session: &'a Session,
     config: SweepConfig,
@@ -36,7 +37,7 @@ pub struct Sweep<'a> {
 }
 
 impl<'a> Sweep<'a> {
-    /// Loads the scenario and checks every name in `config`.
+    /// Loads the scenario and validates every name in `config`.
     pub fn new(session: &'a Session, mut config: SweepConfig) -> Result<Sweep<'a>, Error> {
         config.validate()?;
         config.spec.changes.apply_plan();
@@ -49,17 +50,18 @@ impl<'a> Sweep<'a> {
         Ok(Sweep { session, config, loaded, seeds })
     }
 
-    /// The scenario, with the spec's settings.
+    /// The scenario, with the spec's overrides applied.
     pub fn scenario(&self) -> &Scenario {
         &self.loaded.scenario
     }
 
-    /// The seeds that the sweep is about.
+    /// The seeds of the sweep.
     pub fn seeds(&self) -> &Seeds {
         &self.seeds
     }
 
-    /// Runs the sweep to its end. Seeds that fail are no error: see [`SweepResult::exit_code`].
+    /// Runs the sweep to completion. Failing seeds do not cause an `Err`; see
+    /// [`SweepResult::exit_code`].
     pub fn run(&self) -> Result<SweepResult, Error> {
         let open = self.open()?;
         let handle = open.handle();
@@ -67,8 +69,8 @@ impl<'a> Sweep<'a> {
         Ok(handle.finish(None))
     }
 
-    /// Locks the directory, reads the results in it and replays the kept plans. Use this in place of
-    /// [`Sweep::run`] to watch or to stop the sweep.
+    /// Locks the directory, reads its results and replays the saved plans. Use this instead of
+    /// [`Sweep::run`] to observe or stop the sweep.
     pub fn open(&self) -> Result<OpenSweep<'_>, Error> {
         let Sweep { session, config, loaded, seeds } = self;
         let scenario = &loaded.scenario;
@@ -83,8 +85,9 @@ impl<'a> Sweep<'a> {
             directory::open(&dir, &envelope, foreign)?;
         let path = ledger.path.clone();
         if damaged > 0 {
+            let corrupt = host::human::counted(damaged, "corrupt lines");
             session.note(&format!(
-                "{}: {damaged} damaged lines dropped; their seeds are run again\n",
+                "{}: dropped {corrupt}; the affected seeds will run again\n",
                 path.display()
             ));
         }
@@ -103,7 +106,8 @@ impl<'a> Sweep<'a> {
         let asked = &loaded.spec.scenario;
         let mut tally = config.policy.tally(seeds.shard.of, session.is_cure(asked, scenario));
         tally.partial = seeds.listed.is_some();
-        // Plans that this build replays say nothing about the results of another.
+        // Replaying saved plans with this build proves nothing about the results of a different
+        // build.
         let (kept, origin) = match &other_build {
             Some(other) => (Vec::new(), other.origin.clone()),
             None => (
@@ -160,11 +164,15 @@ impl<'a> Sweep<'a> {
             lines.len()
         ));
         if has_programs(&self.loaded.scenario) {
-            self.session.note("  if a library or a module of the programs has changed since, delete that directory\n");
+            self.session.note(
+                "  if a library or module that the programs use has changed since then, delete \
+                 that directory\n",
+            );
         }
     }
 
-    /// Refuses results of another build that lack seeds, and says how to go on.
+    /// Rejects incomplete results from a different build. The error suggests commands for
+    /// continuing.
     fn require_complete(&self, dir: &Path, lines: &Lines) -> Result<(), Error> {
         let Seeds { range, shard, .. } = &self.seeds;
         let mut all = std::iter::successors(self.seeds.next(0), |seed| self.seeds.next(seed + 1));
@@ -179,9 +187,10 @@ impl<'a> Sweep<'a> {
             typed.push_str(&format!(" --shard {shard}"));
         }
         Err(Error::data(format!(
-            "{place}: holds {} of {} seeds, by another build of this program, which are not mixed with new \
-             ones\n  to sum them up as they are:  {program} merge {from} --out {merged}\n  to run the \
-             others:          {program} sweep {asked} --seeds {first}..{}{typed} --out {rest}",
+            "{place}: contains {} of {} seeds from another build of this program, which cannot \
+             be mixed with new results\n  to summarise them:           {program} merge {from} \
+             --out {merged}\n  to run the remaining seeds:  {program} sweep {asked} --seeds \
+             {first}..{}{typed} --out {rest}",
             lines.len(),
             self.seeds.count(),
             range.end
@@ -192,18 +201,19 @@ impl<'a> Sweep<'a> {
 /// A sweep that holds the lock on its directory.
 pub struct OpenSweep<'a> {
     sweep: &'a Sweep<'a>,
-    /// The seeds whose results the directory held.
+    /// The seeds that already had results when the directory was opened.
     stored: BTreeSet<u64>,
     state: Arc<Mutex<State>>,
 }
 
 impl OpenSweep<'_> {
-    /// How many seeds remain to be run.
+    /// The number of seeds that remain to be run.
     pub fn pending(&self) -> u64 {
         self.sweep.seeds.count() - self.stored.len() as u64
     }
 
-    /// A handle that takes the result, after [`OpenSweep::run`] or, from another thread, to end the sweep.
+    /// Returns a handle for collecting the result after [`OpenSweep::run`], or for ending the sweep
+    /// from another thread.
     pub fn handle(&self) -> SweepHandle {
         SweepHandle(self.state.clone())
     }
@@ -240,9 +250,9 @@ impl OpenSweep<'_> {
 pub struct SweepHandle(Arc<Mutex<State>>);
 
 impl SweepHandle {
-    /// Returns the result of the seeds that have finished; those that finish later are dropped. `aborted` is
-    /// the exit code of the error that ended the sweep early, if one did. A sweep that has not run to its end
-    /// never passes: without such a code it counts as interrupted.
+    /// Returns the result of the seeds that have finished. Seeds that finish later are dropped.
+    /// `aborted` is the exit code of the error that ended the sweep early, if any. An incomplete
+    /// sweep never passes: without such a code, it counts as interrupted.
     pub fn finish(&self, aborted: Option<i32>) -> SweepResult {
         locked(&self.0).close(aborted)
     }

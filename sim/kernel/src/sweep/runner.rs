@@ -1,6 +1,6 @@
-//! Runs the seeds of one scenario, on threads or in worker processes, and some of them twice (`rerun`,
-//! `schedule`). A worker process is replaced after a chunk of seeds, and when it would have to repeat a seed
-//! of its own.
+//! Runs the seeds of one scenario on threads or in worker processes, some of them twice (see
+//! `rerun` and `schedule`). A worker process is replaced after a fixed number of seeds, and
+//! whenever it would otherwise rerun a seed that it ran itself.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -24,8 +24,9 @@ use crate::seeds::Seeds;
 use crate::session::Session;
 use crate::worker::{Fleet, Heard, Launch, News, Process, Tasks};
 
-/// The wall time after which a seed without a result is ended. A real cluster takes minutes for a seed on a
-/// slow machine, and the tracer itself notices a program that spins.
+/// The default wall time limits of a seed, without and with external programs. The second is long
+/// because a real cluster can take minutes per seed on a slow machine, and the tracer itself
+/// detects a program that spins.
 const SEED_TIMEOUT: Duration = Duration::from_secs(60);
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(3_600);
 
@@ -33,27 +34,29 @@ const PROGRAM_TIMEOUT: Duration = Duration::from_secs(3_600);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Isolation {
-    /// On threads of this process. A seed that aborts, overflows its stack or never yields takes the process
-    /// with it, and neither memory nor wall time is limited. Second runs share the process too, so they do not
-    /// find a dependence on state that is set once per process.
+    /// On threads of this process. A seed that aborts, overflows its stack or never yields takes
+    /// down the process, and neither memory nor wall time is limited. Second runs share the process
+    /// too, so they cannot detect a dependence on state that is initialised once per process.
     #[default]
     Threads,
-    /// In copies of this executable, whose `main` must call [`serve_if_worker`](crate::serve_if_worker). A
-    /// seed that kills its worker twice fails, and the sweep goes on.
+    /// In copies of this executable, whose `main` must call
+    /// [`serve_if_worker`](crate::serve_if_worker). A seed that kills its worker twice fails, and
+    /// the sweep continues.
     Processes,
 }
 
-/// How many seeds run at once, where, and under which limits.
+/// The concurrency, isolation and resource limits for running seeds.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Workers {
-    /// How many seeds run at once. The default is one per CPU.
+    /// The number of seeds that run concurrently. The default is one per CPU.
     pub jobs: usize,
-    /// Where they run.
+    /// Whether seeds run on threads or in processes.
     pub isolation: Isolation,
-    /// The memory that a worker process may hold. The default is 4 GiB.
+    /// The memory limit of a worker process. The default is 4 GiB.
     pub memory: Size,
-    /// The wall time that a seed may take in a worker process. The default is 60 s, or 1 h with programs.
+    /// The wall time limit of a seed in a worker process. The default is 60 s, or 1 h if the
+    /// scenario runs external programs.
     pub seed_timeout: Option<Duration>,
 }
 
@@ -64,17 +67,18 @@ impl Default for Workers {
     }
 }
 
-/// What runs cost this machine. It is not part of any result, because it differs every time.
+/// The peak resource usage of a set of runs. It is not stored with the results, because it is not
+/// deterministic.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Spent {
-    /// Wall time of the longest run.
+    /// The wall time of the longest run.
     pub wall: Duration,
-    /// The most memory that a worker process held, in bytes.
+    /// The peak resident memory of a worker process, in bytes.
     pub memory: u64,
 }
 
-/// The seeds of a scenario that remain to be run.
+/// Runs the remaining seeds of a scenario.
 pub struct Runner<'a> {
     session: &'a Session,
     loaded: &'a LoadedSpec,
@@ -84,7 +88,8 @@ pub struct Runner<'a> {
 }
 
 impl<'a> Runner<'a> {
-    /// All `seeds` that are not `done`. No first run starts after the `deadline`.
+    /// Creates a runner for all `seeds` that are not in `done`. After `deadline`, only second runs
+    /// are started.
     pub fn new(
         session: &'a Session,
         loaded: &'a LoadedSpec,
@@ -174,7 +179,7 @@ impl<'a> Runner<'a> {
         locked(&self.schedule).next(worker, late)
     }
 
-    /// Reports a task's result, or schedules the second run that it needs first.
+    /// Reports a task's result, or schedules a second run if the seed needs one.
     fn finish(
         &self,
         task: &SeedTask,
@@ -193,7 +198,8 @@ impl<'a> Runner<'a> {
     }
 }
 
-/// Stops the workers if the caller's code panics, because the panic waits for their threads.
+/// Sets the stop flag if the caller's callback panics. Unwinding joins the worker threads, so they
+/// must stop.
 struct SetOnPanic<'a>(&'a AtomicBool);
 
 impl Drop for SetOnPanic<'_> {
@@ -250,8 +256,9 @@ impl Tasks for Runner<'_> {
                 spent.wall = spent.wall.max(wall);
                 spent.memory = spent.memory.max(worker.memory_max());
                 drop(spent);
-                let unreadable =
-                    |why| Error::data(format!("seed {seed}: the worker's answer: {why}"));
+                let unreadable = |why| {
+                    Error::data(format!("seed {seed}: invalid response from the worker: {why}"))
+                };
                 SeedResult::parse(&text).map_err(unreadable)?
             }
             Err((class, why)) => SeedResult::not_run(

@@ -1,41 +1,43 @@
-//! What a sweep runs next: seeds in their order, and second runs of some of them in a later chunk, by another
-//! worker than the first. Pure: asked by workers that are free, told what they found, so the order of events
-//! is all it depends on; results do not depend on it at all.
+//! Decides which seed a worker runs next. First runs are started in seed order. A second run is
+//! delayed by a chunk of other seeds, and goes to a different worker.
 //!
-//! When time is up no fresh seed begins, and second runs that are owed are still given: without them what
-//! was begun is not finished.
+//! The schedule does no I/O and depends only on the order of the calls to it. Results do not depend
+//! on the schedule.
+//!
+//! After the deadline no new seed is started. Pending second runs are still handed out, because
+//! their seeds are not finished without them.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::seeds::Seeds;
 
-/// Seeds that a worker runs before it makes room for a fresh one, and seeds that begin between two runs of
-/// one seed, as long as there are any.
+/// The number of seeds that a worker runs before it is replaced. It is also the number of seeds
+/// started between the two runs of a seed, if that many remain.
 pub const CHUNK: u32 = 50;
 
-/// A seed that is owed a second run.
+/// A seed that is waiting for its second run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Owed<R> {
     /// The seed.
     pub seed: u64,
-    /// What its first run came to.
+    /// The result of the first run.
     pub first: R,
-    /// The worker that ran it.
+    /// The id of the worker that did the first run.
     pub by: u64,
-    /// Due once so many fresh seeds have begun.
+    /// The second run is due once this many first runs have started in total.
     due: u64,
 }
 
-/// What a worker is to do.
+/// A unit of work for a worker.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Task<R> {
-    /// A seed that was not run yet.
+    /// The first run of a seed.
     First(u64),
-    /// A second run.
+    /// The second run of a seed.
     Again(Owed<R>),
 }
 
-/// What is left to do. `R` is the result of a run.
+/// The remaining work of a sweep. `R` is the result of a run.
 pub struct Schedule<R> {
     seeds: Seeds,
     done: BTreeSet<u64>,
@@ -45,13 +47,14 @@ pub struct Schedule<R> {
 }
 
 impl<R> Schedule<R> {
-    /// All of these seeds but those that are done.
+    /// Creates a schedule for all `seeds` that are not in `done`.
     pub fn new(seeds: Seeds, done: BTreeSet<u64>) -> Schedule<R> {
         let from = Some(seeds.range.start);
         Schedule { seeds, done, from, begun: 0, owed: VecDeque::new() }
     }
 
-    /// The next task of a worker, or of one that is yet to be started; `None` if nothing is left.
+    /// Returns the next task for `worker`, which is `None` if it has not been started yet. Returns
+    /// `None` if no work is left.
     pub fn next(&mut self, worker: Option<u64>, late: bool) -> Option<Task<R>> {
         let fresh = if late { None } else { self.fresh() };
         let due = |o: &Owed<R>| fresh.is_none() || o.due <= self.begun;
@@ -66,7 +69,7 @@ impl<R> Schedule<R> {
         Some(Task::First(seed))
     }
 
-    /// A seed is to be run again, by another worker.
+    /// Schedules a second run of `seed`, whose first run was done by `first_worker`.
     pub fn owe(&mut self, seed: u64, first: R, by: u64) {
         let due = self.begun + u64::from(CHUNK);
         self.owed.push_back(Owed { seed, first, by, due });
@@ -91,20 +94,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_run_waits_for_other_seeds_and_another_worker() {
+    fn second_run_waits_for_other_seeds_and_another_worker() {
         let mut schedule = Schedule::new((0..1_000).into(), BTreeSet::new());
         assert_eq!(schedule.next(Some(1), false), Some(Task::First(0)));
         schedule.owe(0, 0, 1);
         for seed in 1..=u64::from(CHUNK) {
             assert_eq!(schedule.next(Some(1), false), Some(Task::First(seed)));
         }
-        // Now it is due, but not for the one who ran it first.
+        // The second run is now due, but not for the worker that did the first.
         assert!(matches!(schedule.next(Some(1), false), Some(Task::First(_))));
         assert!(matches!(schedule.next(Some(2), false), Some(Task::Again(o)) if o.seed == 0));
     }
 
     #[test]
-    fn late_seeds_do_not_begin_and_second_runs_do() {
+    fn only_second_runs_start_after_the_deadline() {
         let mut schedule = Schedule::new((0..9).into(), BTreeSet::from([0]));
         assert_eq!(schedule.next(None, false), Some(Task::First(1)));
         schedule.owe(1, 1, 4);
@@ -114,9 +117,10 @@ mod tests {
     }
 
     proptest! {
-        /// However workers come and go, each seed is run once, and once more if that is owed.
+        /// In whatever order workers ask for tasks, each seed runs once, plus once more if a second
+        /// run is scheduled.
         #[test]
-        fn nothing_is_lost(
+        fn every_run_is_scheduled_exactly_once(
             len in 0u64..200,
             done in prop::collection::btree_set(0u64..200, 0..50),
             workers in prop::collection::vec(0u64..4, 1..50),

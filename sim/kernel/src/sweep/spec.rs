@@ -1,5 +1,5 @@
-//! What every seed of a sweep runs. The sweep, its workers and a later `merge` each load it from the same
-//! arguments, which the sweep's envelope stores.
+//! The scenario and options that every seed of a sweep runs with. The sweep, its workers and a
+//! later `merge` all load them from the same arguments, which are stored in the sweep's envelope.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,22 +25,23 @@ use crate::session::{Session, known};
 pub struct RunSpec {
     /// A scenario's name, or a path that ends in `.toml`.
     pub scenario: String,
-    /// Settings, injected bugs and the like.
+    /// Overrides such as settings and injected bugs.
     pub changes: Changes,
-    /// A `sometimes` check and a number: a seed that reaches the check is run that many more times, with
-    /// other random streams from there on. The first branch that fails is the seed's verdict.
+    /// A `sometimes` check and a number of branches. A seed that reaches the check is run that many
+    /// more times, with different randomness from that point on. The first branch that fails
+    /// determines the seed's verdict.
     pub branch_at: Option<(String, u64)>,
     /// Whether to count the states in which faults hit nodes.
     pub coverage: bool,
 }
 
 impl RunSpec {
-    /// The scenario as it is.
+    /// Returns a spec for the unmodified scenario.
     pub fn new(scenario: &str) -> RunSpec {
         RunSpec { scenario: scenario.to_string(), ..RunSpec::default() }
     }
 
-    /// Everything but the scenario, as the arguments of `sweep`.
+    /// Encodes everything except the scenario as arguments of `sweep`.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let mut arguments = self.changes.arguments();
         if let Some((check, branches)) = &self.branch_at {
@@ -52,7 +53,7 @@ impl RunSpec {
         arguments
     }
 
-    /// The arguments as they are typed, each after a space.
+    /// Returns the shell-quoted arguments, each preceded by a space.
     pub(crate) fn typed(&self) -> String {
         self.arguments().iter().map(|argument| format!(" {}", quoted(argument))).collect()
     }
@@ -83,7 +84,7 @@ impl RunSpec {
     }
 }
 
-/// A [`RunSpec`] whose files have been read and whose names have been checked.
+/// A [`RunSpec`] whose files have been read and whose names have been validated.
 pub(crate) struct LoadedSpec {
     pub spec: RunSpec,
     pub scenario: Arc<Scenario>,
@@ -101,18 +102,18 @@ impl LoadedSpec {
                 session.registry.check(word).is_some_and(|known| known.claim == Property::Sometimes)
             };
             let words = scenario.checks.iter().map(|c| c.word.as_str()).filter(|w| is_sometimes(w));
-            known(check, words, &format!("{} has no `sometimes`", scenario.name))?;
+            known(check, words, &format!("{} has no `sometimes` check", scenario.name))?;
         }
         let options = Options { explore: spec.branch_at.clone(), ..options };
         Ok(LoadedSpec { spec, scenario, options })
     }
 
-    /// A hash of everything that was read: the scenario's values, the plan and the options.
+    /// Returns a hash of all inputs: the scenario's values, the plan and the options.
     pub fn contents(&self) -> String {
         inputs_hash(&self.scenario, &self.options)
     }
 
-    /// Runs a seed and its branches in this process. A `perturbed` run has other hash keys.
+    /// Runs a seed and its branches in this process. A `perturbed` run uses different hash keys.
     pub fn run(&self, session: &Session, seed: u64, perturbed: bool) -> SeedResult {
         let options = Options { seed, perturbed, ..self.options.clone() };
         let (run, branches) =
@@ -139,7 +140,8 @@ impl LoadedSpec {
     }
 }
 
-/// Lists the branches in a seed's result. The first that failed decides its verdict.
+/// Records the branches in a seed's result. The first branch that failed determines the seed's
+/// verdict.
 fn add_branches(result: &mut SeedResult, branches: &[(Branch, Examined)]) {
     let one = |(branch, run): &(Branch, Examined)| BranchResult {
         branch: branch.to_string(),
@@ -189,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arguments_are_read_back() {
+    fn arguments_round_trip() {
         let spec = RunSpec {
             scenario: "a/b.toml".to_string(),
             changes: Changes {

@@ -1,5 +1,5 @@
-//! The state of a running sweep. It takes results in the order in which they finish, stores each at once, and
-//! counts and reports them in the order of their seeds.
+//! The state of a running sweep. Results are stored as soon as they finish, in any order, but are
+//! counted and reported in seed order.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -15,11 +15,11 @@ use crate::origin::Origin;
 use crate::result::SeedResult;
 use crate::result_store::{Lines, ResultFile};
 
-/// What a running sweep tells its caller.
+/// A notification from a running sweep to its caller.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Event<'a> {
-    /// The next seed in order has a result, which may be from an earlier invocation.
+    /// The result of the next seed in order. It may have been stored by an earlier invocation.
     Seed {
         /// The result.
         result: &'a SeedResult,
@@ -28,9 +28,9 @@ pub enum Event<'a> {
     },
     /// A seed has just finished.
     Progress {
-        /// Seeds that this invocation has finished.
+        /// The number of seeds that this invocation has finished.
         finished: u64,
-        /// Seeds that have failed so far.
+        /// The number of seeds that have failed so far.
         failed: u64,
     },
 }
@@ -38,19 +38,21 @@ pub enum Event<'a> {
 pub type Observer = Box<dyn FnMut(Event<'_>) + Send>;
 
 pub struct State {
-    /// Its tally holds the seeds below `next`.
+    /// The result so far. Its tally covers the seeds below `next`.
     result: SweepResult,
-    /// The origin under which listed seeds once failed.
+    /// The build and scenario version with which the seeds of a seed list originally failed.
     recorded: Option<Origin>,
     ledger: ResultFile,
-    /// Finished seeds that wait for an earlier one. Lines take much less memory than parsed results.
+    /// Finished seeds that are waiting for an earlier seed. They are kept as JSON lines, which take
+    /// much less memory than parsed results.
     waiting: Lines,
     next: u64,
     finished: u64,
     started: Instant,
-    /// Whether the first result was that no client succeeds. No other seed is run then.
+    /// Whether the first result showed a setup mistake, where no client succeeds. If so, no other
+    /// seed is run.
     is_misconfigured: bool,
-    /// Whether the sweep ran to its end.
+    /// Whether the sweep ran to completion.
     is_complete: bool,
     /// Whether the result has been taken. Later seeds are dropped.
     is_closed: bool,
@@ -88,7 +90,7 @@ impl State {
         self.is_misconfigured || self.is_closed
     }
 
-    /// Takes the result of a seed that has just finished.
+    /// Records the result of a seed that has just finished.
     pub fn add(&mut self, result: &SeedResult) -> Result<(), Error> {
         if self.is_over() {
             return Ok(());
@@ -96,8 +98,8 @@ impl State {
         let line = json::to_string(result);
         let is_first = self.result.tally.seeds == 0 && self.waiting.is_empty();
         if is_first && result.mistake().is_some_and(|mistake| mistake.kind == MistakeKind::Setup) {
-            // It is not stored: a fix to a client's script does not change the scenario, and a resumed sweep
-            // would report the mistake again.
+            // Do not store this result. Fixing a client's script does not change the scenario, so a
+            // resumed sweep would report the mistake again.
             self.is_misconfigured = true;
             self.waiting.insert(result.seed, line);
             return Ok(());
@@ -129,7 +131,7 @@ impl State {
         Ok(())
     }
 
-    /// Counts what is left after the last seed has run, and sorts the results file.
+    /// Counts the remaining results after the last seed has run, and sorts the results file.
     pub fn complete(&mut self) -> Result<(), Error> {
         if self.is_closed {
             return Ok(());
@@ -143,14 +145,16 @@ impl State {
         Ok(())
     }
 
-    /// The result so far. `aborted` is the exit code of whatever ended the sweep early.
+    /// Stops accepting results, and returns the result so far. `aborted` is the exit code of the
+    /// error or interrupt that ended the sweep early.
     pub fn close(&mut self, aborted: Option<i32>) -> SweepResult {
         self.is_closed = true;
         let unreadable = self.count_below(u64::MAX).err().map(|error| error.code);
         let unfinished = (!self.is_complete).then_some(exit::INTERRUPTED);
         let aborted = aborted.filter(|code| *code != exit::OK).or(unreadable).or(unfinished);
         if !self.is_complete {
-            // A failing seed waits for its second run while others count at once, so these are no fair sample.
+            // The sample is biased: failing seeds wait for their second run, while most others are
+            // counted immediately.
             Arc::make_mut(&mut self.result.tally).partial = true;
         }
         let passed = self.result.tally.passed();

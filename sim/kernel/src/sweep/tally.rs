@@ -1,13 +1,14 @@
-//! What many seeds came to. A tally is fed with results, fresh or stored by an
-//! earlier sweep, so that a resumed sweep sums up to the same text as one that was never interrupted.
+//! Aggregates the results of many seeds. New and stored results are treated the same, so a resumed
+//! sweep has the same summary as an uninterrupted one.
 //!
-//! A seed that is `unknown` or `vacuous` is neither a pass nor a failure; too large a share of either fails
-//! the sweep (exit 6). The rate that a clean sweep excludes counts only passes. A seed with a mistake in the
-//! test is a failure, and so is one that could not be run at all, which is `unknown` and has no digest.
+//! An `unknown` or `vacuous` seed is neither a pass nor a failure, but too many of either fail the
+//! sweep (exit code 6). The upper bound on the failure rate counts only passes. A seed with a
+//! mistake in the test is a failure. So is a seed that could not be run at all, which is `unknown`
+//! and has no digest.
 //!
-//! A scenario with `[shows]` is shown by a sweep when its share of seeds shows it; a single seed that does
-//! not is no failure then. A `sometimes` that no seed reached fails only a sweep of the size that the
-//! scenario asks CI for, and so do faults none of which had an effect in any seed.
+//! For a scenario with `[shows]`, the required fraction of seeds must show the symptoms; a single
+//! seed that does not is not a failure. A sweep of at least `ci.seeds` seeds also fails if no seed
+//! reached a `sometimes` check, or if no fault had an effect in any seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,23 +23,24 @@ use crate::error::worst;
 use crate::result::{Checked, SeedResult};
 use crate::text::clipped;
 
-/// Failing seeds that are remembered by name.
+/// The maximum number of failing seeds that are listed individually.
 const NAMED_MAX: usize = 50;
 
-/// Of each kind of failure so many seeds are remembered, with so much of what was found.
+/// The maximum number of examples per group of failures, and the maximum length of each example's
+/// text.
 const EXAMPLES_MAX: usize = 20;
 const EXAMPLE_CHARS_MAX: usize = 400;
 
-/// Seeds that did not show what they should, or were not decided, and are remembered by name.
+/// The maximum number of seeds listed as not showing the symptoms, or as inconclusive.
 const UNSHOWN_MAX: usize = 5;
 
-/// How many seeds may end without a verdict.
+/// The fractions of seeds that may be inconclusive without failing the sweep.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Tolerance {
-    /// The share of seeds that may be `unknown`. The default is 1%.
+    /// The fraction of seeds that may be `unknown`. The default is 1%.
     pub unknown_max: Ratio,
-    /// The share of seeds that may be `vacuous`, rounded up to a whole seed. The default is 10%.
+    /// The fraction of seeds that may be `vacuous`, rounded up to a whole seed. The default is 10%.
     pub vacuous_max: Ratio,
 }
 
@@ -54,34 +56,36 @@ impl Default for Tolerance {
 pub struct Failed {
     /// The seed.
     pub seed: u64,
-    /// Verdict, or class of failure.
+    /// The name of the failure class, or of the verdict if there is no class or the seed is flaky.
     pub what: String,
     /// The first violated check.
     pub check: String,
-    /// What else is to be told of a seed that cannot just be run again to see.
+    /// The reason for the failure, if rerunning the seed would not show it: the seed is flaky,
+    /// could not run, or killed its worker.
     pub text: Option<String>,
     /// The branch of the seed that failed; `None` if the seed itself did.
     pub branch: Option<String>,
 }
 
 impl Failed {
-    /// Whether running the seed again shows a violation, as opposed to a mistake or a dead worker.
+    /// Returns whether rerunning the seed shows a violation, as opposed to a mistake in the test or
+    /// a dead worker.
     pub fn has_story(&self) -> bool {
         self.text.is_none() && Class::ALL.iter().any(|class| class.word() == self.what)
     }
 }
 
-/// Seeds that failed in one class and by one check.
+/// The seeds that failed with the same class and check.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Alike {
-    /// How many.
+    /// The number of seeds.
     pub seeds: u64,
-    /// The first of them.
+    /// The first few failures.
     pub examples: Vec<Example>,
 }
 
-/// One of them, when it failed, and what was found.
+/// A failed seed, with the time and text of its violation.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Example {
@@ -89,47 +93,47 @@ pub struct Example {
     pub failed: Failed,
     /// The virtual time of the violation.
     pub at_ns: u64,
-    /// What was violated.
+    /// The reason for the failure, truncated if it is long.
     pub text: String,
 }
 
-/// Seeds whose failures are of one kind.
+/// The seeds whose failures have the same [`Kind`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Kindred {
-    /// All of them.
+    /// All seeds that failed in this way.
     pub seeds: Vec<u64>,
-    /// The first of them.
+    /// The first such failure.
     pub first: Example,
     code: i32,
 }
 
-/// What became of a `sometimes`.
+/// How often a `sometimes` check was reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reached {
-    /// How often, over all seeds.
+    /// The total number of times, over all seeds.
     pub count: u64,
-    /// In how many seeds.
+    /// The number of seeds that reached the check.
     pub seeds: u64,
 }
 
-/// What became of a kind of fault: lines drawn, lines that acted, effects.
+/// The totals for one kind of fault: faults planned, faults fired, and their effects.
 pub type Acts = [u64; 3];
 
-/// What seeds measured.
+/// A summary of one metric over the seeds.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Spread<'a> {
     /// The median.
     pub p50: f64,
-    /// The greatest value.
+    /// The maximum.
     pub max: f64,
-    /// The unit, as JSON names it.
+    /// The name of the unit in JSON output.
     pub unit: &'a str,
-    /// In how many seeds it was measured.
+    /// The number of seeds that have the metric.
     pub seeds: usize,
-    /// In how many of them a count was 1 or more; `None` for other units.
+    /// For a count, the number of seeds in which it was at least 1. `None` for other units.
     pub seeds_nonzero: Option<usize>,
 }
 
@@ -137,11 +141,11 @@ pub struct Spread<'a> {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Inconclusive {
-    /// How many.
+    /// The number of seeds.
     pub seeds: u64,
-    /// The first of them.
+    /// The first few seeds.
     pub first: Vec<u64>,
-    /// Why the very first one has no verdict.
+    /// Why the first seed was inconclusive.
     pub reason: Option<String>,
 }
 
@@ -158,67 +162,69 @@ impl Inconclusive {
     }
 }
 
-/// Sums over seeds.
+/// The totals over the seeds of a sweep.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Tally {
-    /// Seeds that were finished.
+    /// The number of finished seeds.
     pub seeds: u64,
-    /// Seeds that failed.
+    /// The number of failed seeds.
     pub failed: u64,
-    /// Seeds that showed what the scenario exists to show.
+    /// The number of seeds that showed the scenario's symptoms.
     pub shown: u64,
-    /// The first of the seeds that did not.
+    /// The first few seeds that did not show the scenario's symptoms.
     pub unshown: Vec<u64>,
-    /// Seeds in which nothing was tested.
+    /// The number of seeds that tested nothing.
     pub vacuous: u64,
-    /// The first of the seeds that failed.
+    /// The first few seeds that failed.
     pub failures: Vec<Failed>,
-    /// All of them, by class and check.
+    /// All failures, grouped by class and check.
     pub alike: BTreeMap<(String, String), Alike>,
-    /// All of them, by kind.
+    /// All failures, grouped by kind.
     pub kinds: BTreeMap<Kind, Kindred>,
-    /// The kinds that were seen before.
+    /// The known kinds of failure.
     pub known: BTreeSet<Kind>,
-    /// Whether those fail nothing.
+    /// Whether only failures that are not in `known` fail the sweep.
     pub new_only: bool,
-    /// The seeds were picked: what they never reached, and how often they fail, says nothing of the scenario.
+    /// Whether the seeds are not a representative sample. If so, the failure rate and unreached
+    /// checks are not evaluated.
     pub partial: bool,
-    /// In which states faults met nodes, where runs tell that.
+    /// The states in which faults hit nodes, if the runs report them.
     pub coverage: Coverage,
-    /// Seeds that a check could not decide.
+    /// The seeds for which a check could not reach a verdict.
     pub unknown: Inconclusive,
-    /// Seeds in which too little happened, without a mistake in the test.
+    /// The seeds that were vacuous because too little happened, rather than because of a mistake in
+    /// the test.
     pub starved: Inconclusive,
     /// The first mistake in the test that a seed found.
     pub mistake: Option<String>,
-    /// What the seeds that passed have checked: a phrase and its sum.
+    /// The amount of checking done by the passing seeds, as descriptions with their total counts.
     pub checked: Vec<Checked>,
-    /// Whether the scenario is the cure of another, and so may avoid that one's faults altogether.
+    /// Whether the scenario is the fix of another one, and so may avoid its faults altogether.
     pub is_cure: bool,
-    /// Seeds that were run twice.
+    /// The number of seeds that were run twice.
     pub again: u64,
-    /// Seeds whose two runs differ.
+    /// The number of seeds whose two runs differed.
     pub flaky: u64,
-    /// Branches that were run, and the seeds that they left.
+    /// The number of branches that were run, and the number of seeds that were branched.
     pub branches: (u64, u64),
-    /// Time ran out before all seeds had begun.
+    /// Whether time ran out before all seeds had started.
     pub cut_short: bool,
-    /// `sometimes` checks by word.
+    /// How often each `sometimes` check was reached, by name.
     pub sometimes: BTreeMap<String, Reached>,
-    /// Faults by word.
+    /// The totals for each kind of fault, by name.
     pub faults: BTreeMap<String, Acts>,
-    /// Lines of plans that did nothing, by kind of fault and reason.
+    /// The number of planned faults that did nothing, by kind of fault and reason.
     pub idle: BTreeMap<String, BTreeMap<String, u64>>,
-    /// How many seeds may be `unknown` or starved.
+    /// The fractions of seeds that may be `unknown` or `vacuous`.
     pub tolerance: Tolerance,
-    /// Machines that share the sweep; 0 for one that shares it with nobody.
+    /// The number of shards of the sweep; 0 if it is not sharded.
     shards: u64,
     measures: BTreeMap<String, (String, Vec<f64>)>,
 }
 
 impl Tally {
-    /// Nothing yet: of one of so many shards, under this tolerance.
+    /// Returns an empty tally for one of `shards` shards.
     pub(super) fn of(shards: u64, tolerance: Tolerance) -> Tally {
         Tally { tolerance, shards, ..Tally::default() }
     }
@@ -286,7 +292,7 @@ impl Tally {
         }
     }
 
-    /// Seeds that tested something and did not fail.
+    /// The number of seeds that tested something and did not fail.
     pub fn passed(&self) -> u64 {
         self.seeds - self.failed - self.unknown.seeds - self.starved.seeds
     }
@@ -311,13 +317,14 @@ impl Tally {
         self.kinds.entry(kind).or_insert(kindred).seeds.push(seed);
     }
 
-    /// The exit codes of the seeds that failed, but for those that are excused.
+    /// Returns the exit codes of the failures, except those that `new_only` ignores.
     fn codes(&self) -> impl Iterator<Item = i32> {
         let counts = |kind: &Kind| !(self.new_only && self.known.contains(kind));
         self.kinds.iter().filter(move |(kind, _)| counts(kind)).map(|(_, kindred)| kindred.code)
     }
 
-    /// Whether the seeds show what the scenario exists to show; `None` if it shows nothing.
+    /// Returns whether enough seeds showed the scenario's symptoms, or `None` if it has no
+    /// `[shows]`.
     pub fn share_reached(&self, scenario: &Scenario) -> Option<bool> {
         let shows = scenario.shows.as_ref()?;
         let shown = u128::from(self.shown);
@@ -325,7 +332,8 @@ impl Tally {
         Some(shown * 1_000_000 >= share * u128::from(self.seeds - self.starved.seeds))
     }
 
-    /// `sometimes` checks that no seed reached, if the sweep was large enough to say so.
+    /// Returns the `sometimes` checks that no seed reached. Empty unless the sweep is a
+    /// representative sample of at least `ci.seeds` seeds.
     pub fn unreached(&self, scenario: &Scenario) -> Vec<&str> {
         if self.partial || self.seeds < scenario.ci.seeds {
             return Vec::new();
@@ -333,16 +341,16 @@ impl Tally {
         self.sometimes.iter().filter(|(_, r)| r.count == 0).map(|(name, _)| name.as_str()).collect()
     }
 
-    /// Whether the faults that were drawn have shown nothing, for none had an effect in any seed, if the
-    /// sweep was large enough to say so.
+    /// Returns whether faults were planned but none had an effect in any seed. False for a fix, and
+    /// unless the sweep is a representative sample of at least `ci.seeds` seeds.
     pub fn harmless(&self, scenario: &Scenario) -> bool {
         let sum = |i: usize| self.faults.values().map(|acts| acts[i]).sum::<u64>();
         let is_large = !self.partial && self.seeds >= scenario.ci.seeds;
         is_large && !self.is_cure && sum(0) > 0 && sum(2) == 0
     }
 
-    /// Whether time ran out before as many seeds had finished as the scenario asks CI for; of a shard its
-    /// part of them.
+    /// Returns whether time ran out before `ci.seeds` seeds had finished, or before this shard had
+    /// finished its part of them.
     pub fn too_few(&self, scenario: &Scenario) -> bool {
         self.cut_short && self.seeds < scenario.ci.seeds.div_ceil(self.shards.max(1))
     }
@@ -352,13 +360,13 @@ impl Tally {
         worst(self.codes().chain([self.whole_code(scenario)]))
     }
 
-    /// What it would be if no seed had failed.
+    /// The exit code that the sweep would have if no seed had failed.
     pub fn whole_code(&self, scenario: &Scenario) -> i32 {
         let mut codes = Vec::new();
         codes.extend(
             (self.undecided_too_often() || self.starved_too_often()).then_some(exit::VACUOUS),
         );
-        // Not even `--new-only` excuses a test that does not work.
+        // A mistake in the test fails the sweep even with `--new-only`.
         codes.extend(self.mistake.is_some().then_some(exit::VACUOUS));
         if self.too_few(scenario) {
             codes.push(exit::LIMIT);
@@ -374,21 +382,22 @@ impl Tally {
         worst(codes)
     }
 
-    /// The failure rate that a clean sweep excludes with 95 % confidence.
+    /// The upper bound on the failure rate, with 95% confidence. `None` unless the seeds are a
+    /// representative sample with passes and no failures.
     pub fn upper_bound(&self) -> Option<f64> {
         let decided = self.passed();
         let clean = self.failed == 0 && decided > 0 && !self.partial;
         clean.then(|| 1.0 - 0.05f64.powf(1.0 / decided as f64))
     }
 
-    /// Whether more seeds are undecided than is tolerated.
+    /// Returns whether the `unknown` seeds exceed the tolerance.
     pub fn undecided_too_often(&self) -> bool {
         let most = u128::from(self.tolerance.unknown_max.0);
         u128::from(self.unknown.seeds) * 1_000_000 > most * u128::from(self.seeds)
     }
 
-    /// Whether more seeds were starved than is tolerated. The share is rounded up, so that one seed does not
-    /// fail a small sweep; but some seed has to test something.
+    /// Returns whether the `low_activity` seeds exceed the tolerance. The limit is rounded up, so
+    /// that one seed does not fail a small sweep, but at least one seed must test something.
     pub fn starved_too_often(&self) -> bool {
         let starved = self.starved.seeds;
         let most = u128::from(self.tolerance.vacuous_max.0) * u128::from(self.seeds);
@@ -401,7 +410,7 @@ impl Tally {
         self.measures.keys().map(String::as_str)
     }
 
-    /// A measure over all seeds.
+    /// Summarises the metric `name` over all seeds.
     pub fn measure(&self, name: &str) -> Option<Spread<'_>> {
         let (unit, values) = self.measures.get(name)?;
         let mut sorted = values.clone();
@@ -413,14 +422,14 @@ impl Tally {
     }
 }
 
-/// The sentence that says why a seed failed.
+/// Returns the text that explains why a seed failed.
 fn reason(run: &SeedResult) -> &str {
     let mistake = run.mistake().and_then(|mistake| mistake.text.lines().next());
     let violation = run.violations.first().map(|first| first.text.as_str());
     if run.verdict == Verdict::Fail { violation } else { mistake.or(violation) }.unwrap_or_default()
 }
 
-/// A seed that failed, as it is remembered.
+/// Builds the record of a failed seed.
 fn failed(run: &SeedResult) -> Failed {
     let flaky = run.verdict == Verdict::Flaky;
     let what = run.class.filter(|_| !flaky).map_or(run.verdict.word(), Class::word).to_string();

@@ -1,8 +1,9 @@
-//! The worker's side of a sweep. Seeds arrive on stdin, one per line, followed by `again` for a second run.
-//! Each is answered with its result on stdout.
+//! The worker's side of a sweep. Seeds arrive on stdin, one per line, followed by `again` for a
+//! second run. The worker writes each result to stdout.
 //!
-//! A second run has other hash keys, as in `verify`, and comes in another process after other seeds. Unlike
-//! there, its wall clocks show the same day: a node may depend on them, and a violation that follows is real.
+//! As in `verify`, a second run uses different hash keys and runs in another process after other
+//! seeds. Unlike in `verify`, the simulated wall clocks show the same date: a node may depend on
+//! them, and a resulting violation is real.
 
 use host::unit::Size;
 
@@ -11,20 +12,20 @@ use crate::error::Error;
 use crate::session::Session;
 use crate::worker::child;
 
-/// The first argument of a sweep's worker. A study's workers have another.
+/// The first argument of a sweep's worker. A study's workers use a different one.
 pub const COMMAND: &str = "worker";
 
-/// A seed to run.
+/// A request to run one seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Request {
     /// The seed.
     pub seed: u64,
-    /// A second run, in perturbed surroundings.
+    /// Whether this is a second run, in a perturbed environment.
     pub again: bool,
 }
 
 impl Request {
-    /// As it is sent.
+    /// Encodes the request as a line for the worker's stdin.
     pub fn line(self) -> String {
         format!("{}{}\n", self.seed, if self.again { " again" } else { "" })
     }
@@ -38,13 +39,13 @@ impl Request {
     }
 }
 
-/// The arguments of a worker that runs seeds of `spec` and may hold `memory`.
+/// Returns the arguments for a worker that runs seeds of `spec` with the given `memory` limit.
 pub fn arguments(spec: &RunSpec, memory: Size) -> Vec<String> {
     let fixed = [COMMAND.to_string(), spec.scenario.clone(), memory.0.to_string()];
     fixed.into_iter().chain(spec.arguments()).collect()
 }
 
-/// Answers requests until stdin ends.
+/// Handles requests until stdin is closed.
 pub fn serve(session: &Session, scenario: &str, arguments: &[String]) -> Result<(), Error> {
     let spec =
         RunSpec::from_arguments(scenario, arguments).ok_or_else(|| child::unexpected(arguments))?;
@@ -61,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_survive_the_pipe() {
+    fn requests_round_trip() {
         for again in [false, true] {
             let request = Request { seed: u64::MAX, again };
             assert_eq!(Request::parse(request.line().trim_end()), Some(request));

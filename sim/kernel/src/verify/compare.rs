@@ -1,7 +1,8 @@
-//! Whether two runs of one seed are the same run. Digests are compared; if they differ, the checkpoints say
-//! in which 1,024 entries the difference begins.
-//! Polls and virtual time are compared too, for the digest holds neither. Runs that are made again with the
-//! text of those entries show what parts them, host by host.
+//! Compares two runs of one seed. If their digests differ, the checkpoints locate the block of
+//! 1,024 entries where the difference begins. The runs can then be repeated while recording those
+//! entries, to show where each host diverges.
+//!
+//! The number of polls and the virtual time are compared too, because the digest covers neither.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,27 +13,28 @@ use seed::outcome::Outcome;
 /// How two runs of one seed differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// One sentence.
+    /// A one-sentence description.
     pub text: String,
-    /// The entries of which the text is wanted; empty if the digests are equal.
+    /// The range of digest entries to record in order to find the divergence. Empty if the digests
+    /// are equal.
     pub window: Range<u64>,
 }
 
-/// Entries before those in which the first difference lies.
+/// The number of entries to record before the block that contains the first difference.
 const BEFORE: u64 = 512;
-/// Entries after them.
+/// The number of entries to record after the block that contains the first difference.
 const AFTER: u64 = 1024;
 
-/// What a run leaves for comparison.
+/// The values by which two runs are compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Print {
     /// The digest.
     pub digest: String,
     /// The digest after every 1,024th entry.
     pub checkpoints: Vec<u128>,
-    /// How many entries there were.
+    /// The number of digest entries.
     pub events: u64,
-    /// How many polls, and how much virtual time: what the digest does not hold.
+    /// The number of polls and the virtual time in nanoseconds, which the digest does not cover.
     pub effort: (u64, u64),
 }
 
@@ -47,21 +49,23 @@ impl From<&Outcome> for Print {
     }
 }
 
-/// Compares two runs; `None` if they are the same.
+/// Compares two runs. Returns `None` if they are identical.
 pub fn compare(a: &Print, b: &Print) -> Option<Difference> {
     if a == b {
         return None;
     }
     if a.digest == b.digest {
         let text = format!(
-            "equal digests, but {} polls in {} ns and {} polls in {} ns",
+            "the digests are equal, but one run took {} polls in {} ns and the other {} polls in \
+             {} ns",
             a.effort.0, a.effort.1, b.effort.0, b.effort.1
         );
         return Some(Difference { text, window: 0..0 });
     }
     let (from, to) = first_difference(&a.checkpoints, &b.checkpoints);
     let text = format!(
-        "digest {} and {}; they part between entries {from} and {to} of {} and {}",
+        "digests {} and {} diverge between entries {from} and {to}; the runs have {} and {} \
+         entries",
         &a.digest[..12.min(a.digest.len())],
         &b.digest[..12.min(b.digest.len())],
         a.events,
@@ -70,30 +74,31 @@ pub fn compare(a: &Print, b: &Print) -> Option<Difference> {
     Some(Difference { text, window: from.saturating_sub(BEFORE)..to + AFTER })
 }
 
-/// Where two runs part.
+/// The point at which two runs diverge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parting {
-    /// The first entry that differs; `None` where a run has ended.
+    /// The first differing entry of each run; `None` if that run had already ended.
     pub first: [Option<Entry>; 2],
-    /// Hosts that differ, those first whose first difference is earliest.
+    /// The hosts whose entries differ, ordered by the time of their first difference.
     pub hosts: Vec<HostParting>,
 }
 
-/// Where two runs part on one host.
+/// The point at which two runs diverge on one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostParting {
     /// The host's name.
     pub host: String,
-    /// The last entries that both have.
+    /// The last entries that both runs have in common.
     pub common: Vec<Entry>,
-    /// How each goes on.
+    /// The next entries of each run, from the first difference on.
     pub apart: [Vec<Entry>; 2],
 }
 
-/// Entries shown of what a host has in common, and of how it goes on.
+/// The number of entries shown per host before and after the divergence.
 const SHOWN: usize = 3;
 
-/// Where two sequences of entries part, which begin at the same number; `None` if they do not.
+/// Finds where two sequences of entries diverge. Both must start at the same entry number. Returns
+/// `None` if they are identical.
 pub fn part(a: &[Entry], b: &[Entry]) -> Option<Parting> {
     let same = a.iter().zip(b).take_while(|(x, y)| x.state == y.state).count();
     if same == a.len() && same == b.len() {
@@ -142,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_difference_and_each_hosts_own_are_found() {
+    fn finds_the_first_difference_overall_and_per_host() {
         let a = entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "c"), (4, "n2", "d")]);
         let b = entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "x"), (4, "n2", "d")]);
         assert_eq!(part(&a, &a), None);
@@ -155,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_ends_early_parts_there() {
+    fn run_that_ends_early_diverges_at_its_end() {
         let long = entries(&[(1, "n1", "a"), (2, "n1", "b")]);
         let parting = part(&long[..1], &long).unwrap();
         assert_eq!(parting.first[0], None);

@@ -1,5 +1,6 @@
-//! Runs a seed three times. All runs must have the same digest, and the two in this process the same canary
-//! of hash order. Runs that differ are repeated to record the entries around the first difference.
+//! Runs a seed three times. All runs must have the same digest, and the two in this process must
+//! also have the same hash-order canary. Runs that differ are repeated to record the entries around
+//! the first difference.
 //!
 //! Not detected: nondeterminism without an effect, such as a clock that is read and not used. The lints in
 //! `nodes/clippy.toml` cover that.
@@ -28,14 +29,14 @@ pub struct VerifyResult {
     pub seed: u64,
     /// The digest of the first run.
     pub digest: String,
-    /// Entries in that digest.
+    /// The number of entries in the first run's digest.
     pub events: u64,
-    /// How another run differs from the first; `None` if all are the same.
+    /// How another run differs from the first; `None` if all are identical.
     pub mismatch: Option<Mismatch>,
 }
 
 impl VerifyResult {
-    /// 0 if the runs are the same, else 4.
+    /// 0 if the runs are identical, otherwise 4.
     pub fn exit_code(&self) -> i32 {
         if self.mismatch.is_some() { exit::NONDETERMINISM } else { exit::OK }
     }
@@ -45,14 +46,14 @@ impl VerifyResult {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Mismatch {
-    /// The hash order canaries of the two runs in this process.
+    /// The two runs in this process have different hash-order canaries.
     HashState {
-        /// Whether they already differed when the runs started.
+        /// Whether the canaries already differed when the runs started.
         at_start: bool,
     },
-    /// The two runs in this process.
+    /// The two runs in this process differ.
     SameProcess(Box<Divergence>),
-    /// The first run and the one in the perturbed process.
+    /// The run in the perturbed process differs from the first run.
     PerturbedProcess(Box<Divergence>),
 }
 
@@ -62,14 +63,17 @@ pub enum Mismatch {
 pub struct Divergence {
     /// How their digests differ.
     pub difference: Difference,
-    /// Where their entries diverged when the runs were repeated; `None` if they did not.
+    /// Where the entries diverged when the runs were repeated; `None` if the repeated runs were
+    /// identical.
     pub parting: Option<Parting>,
 }
 
-/// Verifies a seed of `scenario`, which was loaded from the name or path `asked` with these `changes`.
+/// Verifies that a seed of `scenario` is deterministic. The scenario must have been loaded from
+/// `name_or_path` with these `changes`.
 ///
-/// The child process is this executable, started with the arguments `witness ASKED --seed N`. It has to
-/// answer by printing the result of [`witness`](super::witness()), as the command line does.
+/// The child process is this executable, started with the arguments
+/// `witness NAME_OR_PATH --seed N`. It must print the result of [`witness`](super::witness()), as
+/// the command line does.
 pub fn verify(
     session: &Session,
     asked: &str,

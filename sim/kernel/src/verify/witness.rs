@@ -1,6 +1,7 @@
-//! A run in a perturbed child process, and the parent's handle on it. Everything but the seed differs from
-//! the parent's runs: the heap layout, the seeds that ran earlier in the process, the hash keys and, for nodes
-//! that do not record it, the date on the wall clock. The child answers with one JSON object on stdout.
+//! A run in a perturbed child process, and the parent's handle to it. The seed is the same as in
+//! the parent, but the environment differs: the heap layout, the seeds that ran earlier in the
+//! process, the hash keys and, for nodes that do not record it, the wall-clock date. The child
+//! prints one JSON object on stdout.
 
 use std::io::Read;
 use std::ops::Range;
@@ -29,13 +30,13 @@ struct Answer {
     events: u64,
     polls: u64,
     virtual_ns: u64,
-    /// In hexadecimal.
+    /// The digest checkpoints, in hexadecimal.
     checkpoints: Vec<String>,
     entries: Vec<TraceLine>,
 }
 
-/// The child's side of [`verify`](super::verify): runs the seed in perturbed surroundings, and returns the
-/// line to print. It includes the digest's entries in `window`.
+/// The child's side of [`verify`](super::verify). Runs the seed in a perturbed environment and
+/// returns the line to print, which includes the digest entries in `window`.
 pub fn witness(
     session: &Session,
     asked: &str,
@@ -63,17 +64,18 @@ pub fn witness(
     }))
 }
 
-/// Allocates blocks of odd sizes with holes between them, so that later allocations get other addresses.
+/// Allocates blocks of irregular sizes with holes between them, so that later allocations get
+/// different addresses.
 fn fragment_heap(seed: u64) -> Vec<Vec<u8>> {
     let size = |i: u64| (i.wrapping_mul(2_654_435_761) ^ seed) % 8_191 + 1;
     let blocks = (0..4_096u64).map(|i| vec![i as u8; size(i) as usize]);
     blocks.enumerate().filter(|(i, _)| i % 3 != 0).map(|(_, block)| block).collect()
 }
 
-/// A running child process.
+/// A child process that is doing the perturbed run.
 pub(super) struct Witness(Child);
 
-/// The run of a child process.
+/// The result of the perturbed run.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PerturbedRun {
     pub print: Print,
@@ -88,7 +90,9 @@ impl Witness {
         changes: &Changes,
         window: &Range<u64>,
     ) -> Result<Witness, Error> {
-        let io = |e: std::io::Error| Error::new(exit::IO, format!("child process: {e}"));
+        let io = |e: std::io::Error| {
+            Error::new(exit::IO, format!("cannot start the process for the perturbed run: {e}"))
+        };
         let mut command = Command::new(std::env::current_exe().map_err(io)?);
         command.args(["witness", asked, "--seed", &seed.to_string()]);
         if !window.is_empty() {
@@ -104,13 +108,15 @@ impl Witness {
         let failure = |text: String| Error::new(exit::LIMIT, text);
         let mut text = String::new();
         let read_all = child.stdout.take().expect("piped").read_to_string(&mut text);
-        let status = child.wait().map_err(|e| failure(format!("child process: {e}")))?;
-        read_all.map_err(|e| failure(format!("child process: {e}")))?;
+        let status = child
+            .wait()
+            .map_err(|e| failure(format!("cannot wait for the perturbed run's process: {e}")))?;
+        read_all.map_err(|e| failure(format!("cannot read the perturbed run's output: {e}")))?;
         if !status.success() {
             return Err(failure(format!("the perturbed run's process died: {status}")));
         }
         parse(&text)
-            .ok_or_else(|| failure("the perturbed run's process said nothing of use".into()))
+            .ok_or_else(|| failure("the perturbed run's process printed no valid result".into()))
     }
 }
 
@@ -132,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_malformed_answer_is_rejected() {
+    fn malformed_output_is_rejected() {
         assert_eq!(parse(""), None);
         assert_eq!(parse("{\"digest\":\"00\"}"), None);
         let text = r#"{"digest": "00", "events": 2, "polls": 3, "virtual_ns": 4,

@@ -1,7 +1,9 @@
-//! What every worker process does: limit its memory, read requests from stdin, and answer on stdout.
+//! The code that runs in every worker process. It limits its memory, reads requests from stdin and
+//! writes responses to stdout.
 //!
-//! An answer is a line with a checksum, as in a results file, so that what a node prints is never taken for
-//! one. When stdin ends the parent is done or gone, and the worker exits at once, whatever it was running.
+//! A response is a line with a checksum, as in a results file, so a node's output is never mistaken
+//! for one. When stdin is closed, the parent has finished or died, and the worker exits
+//! immediately.
 
 use std::io::{BufRead, Write};
 use std::sync::mpsc::{Receiver, channel};
@@ -15,11 +17,12 @@ use crate::error::Error;
 use crate::json;
 use crate::result_store::seal;
 
-/// The system's limit also counts what is mapped and never touched: pages that the allocator has begun for
-/// each size, and blocks of zeroes. So much is allowed for that.
+/// Headroom added to the memory limit, because `RLIMIT_DATA` also counts memory that is mapped but
+/// never touched: the allocator's partly used pages for each size class, and zeroed blocks.
 const UNTOUCHED: u64 = 64 << 20;
 
-/// A worker's first answer: a hash of what it has read, which the parent compares with its own.
+/// A worker's first response. It holds a hash of the worker's inputs, which the parent compares
+/// with its own.
 #[derive(Serialize)]
 pub struct Ready<'a> {
     seed: u64,
@@ -27,20 +30,20 @@ pub struct Ready<'a> {
 }
 
 impl Ready<'_> {
-    /// The answer of a worker that has read `contents`.
+    /// Returns the first response of a worker whose inputs hash to `inputs_hash`.
     pub fn new(contents: &str) -> Ready<'_> {
         Ready { seed: 0, ready: contents }
     }
 }
 
-/// The error for arguments that no sweep or study passes.
+/// Returns the error for arguments that a sweep or study would never pass.
 pub fn unexpected(arguments: &[String]) -> Error {
     Error::usage(format!("worker: unexpected arguments {arguments:?}"))
 }
 
-/// Sends an answer, which must have a field `seed`. Exits if the parent is gone.
+/// Sends a response, which must have a `seed` field. Exits if the parent is gone.
 pub fn answer(value: &impl Serialize) {
-    // A node may have printed half a line.
+    // Start with a newline, because a node may have printed a partial line.
     let line = format!("\n{}", seal(&json::to_string(value)));
     let mut stdout = std::io::stdout().lock();
     if stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush()).is_err() {
@@ -48,8 +51,8 @@ pub fn answer(value: &impl Serialize) {
     }
 }
 
-/// What is asked for, a line each, for as long as it parses. When stdin ends the sweep or study is over or
-/// gone, and so is this process, whatever it was running.
+/// Reads requests from stdin on a background thread, one per line. The process exits immediately,
+/// even in the middle of a run, when stdin is closed or a line cannot be parsed.
 pub fn requests<R: Send + 'static>(parse: fn(&str) -> Option<R>) -> Result<Receiver<R>, Error> {
     let (sender, requests) = channel();
     let listen = move || {
@@ -62,18 +65,21 @@ pub fn requests<R: Send + 'static>(parse: fn(&str) -> Option<R>) -> Result<Recei
         std::process::exit(exit::OK);
     };
     let thread = std::thread::Builder::new().name("requests".to_string());
-    let failure = |e| Error::new(exit::IO, format!("no thread: {e}"));
+    let failure =
+        |e| Error::new(exit::IO, format!("cannot start the worker's request thread: {e}"));
     thread.spawn(listen).map(|_| requests).map_err(failure)
 }
 
-/// Memory beyond this is refused, which ends the process; and its end leaves no core file. Only the soft
-/// limits are lowered, so that the programs under test can be given the original ones.
+/// Limits the process's memory and disables core dumps. An allocation beyond the limit ends the
+/// process. Only the soft limits are lowered, so that the original ones can be restored for the
+/// programs under test.
 pub fn limit(memory: Size) -> Result<(), Error> {
     let set = |resource, most: u64| {
-        // The sweep may have been started with less.
+        // The sweep may have been started with a lower hard limit.
         let maximum = getrlimit(resource).maximum;
         let current = Some(maximum.map_or(most, |given| given.min(most)));
-        let failure = |e| Error::new(exit::IO, format!("limit of a worker: {e}"));
+        let failure =
+            |e| Error::new(exit::IO, format!("cannot set the worker's resource limits: {e}"));
         setrlimit(resource, Rlimit { current, maximum }).map_err(failure)
     };
     set(Resource::Core, 0)?;

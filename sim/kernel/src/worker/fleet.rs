@@ -1,11 +1,12 @@
-//! Worker processes, and a thread for each that asks it for the seeds of a task and listens. What a task is,
-//! sweeps and studies say. What a seed does to its worker costs that seed
-//! at most: answers come seed by seed, so the one after the last answer is it; it is tried once more in a
-//! fresh worker, and if that one dies of it too, that is the seed's result. Nothing is told of a first death
-//! but on stderr, since it may have come from outside, and results must be those of a run which nobody
-//! disturbed.
+//! A pool of worker processes, each driven by a thread that sends it tasks and reads the responses.
+//! Sweeps and studies define the tasks.
 //!
-//! Results come in any order; who wants them in the order of the seeds puts them into it.
+//! A seed that kills its worker affects no other seed. Workers respond seed by seed, so the culprit
+//! is the seed after the last response. It is retried once in a new worker, and if that worker dies
+//! too, the death is the seed's result. The first death is only reported on stderr, because it may
+//! have an external cause, which must not affect the results.
+//!
+//! Results arrive in any order. The caller sorts them if necessary.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,45 +19,46 @@ use super::process::{Launch, Lost, Process};
 use crate::error::Error;
 use crate::parallel::Stop;
 
-/// What becomes known while seeds run.
+/// A message from the worker threads to the caller.
 pub enum News<R> {
-    /// A seed is finished.
+    /// The result of a finished seed.
     Result(R),
-    /// Something to tell on stderr.
+    /// A diagnostic for stderr.
     Note(String),
-    /// It cannot go on.
+    /// An error that ends the sweep or study.
     Trouble(Error),
 }
 
-/// What became of a seed.
+/// A worker's response for one seed.
 pub struct Heard<'a> {
     /// The seed.
     pub seed: u64,
-    /// Who ran it.
+    /// The worker that ran the seed.
     pub worker: &'a Process,
-    /// How long that took.
+    /// The wall time that the seed took.
     pub wall: Duration,
-    /// The worker's answer, or how two workers died of it.
+    /// The response line, or the failure class and reason if the seed killed two workers.
     pub answer: Result<String, (Class, String)>,
 }
 
-/// What workers are asked for.
+/// Supplies tasks to a worker pool, and handles the responses.
 pub trait Tasks: Sync {
-    /// Some seeds that one worker is asked for in one go.
+    /// A range of seeds that is sent to one worker in a single request.
     type Task;
-    /// What a seed comes to.
+    /// The result of a seed.
     type Result: Send;
-    /// Seeds that a worker runs before it makes room for a fresh one.
+    /// The number of seeds that a worker runs before it is replaced.
     const SERVED_MAX: u32;
-    /// The next task for a worker, or for one that is yet to be started; `None` if nothing is left.
+    /// Returns the next task for `worker`, which is `None` if it has not been started yet. Returns
+    /// `None` if no task is left.
     fn next(&self, worker: &mut Option<Process>) -> Option<Self::Task>;
-    /// Its seeds.
+    /// Returns the seeds of a task.
     fn seeds(&self, task: &Self::Task) -> Range<u64>;
-    /// The line that asks for some of them.
+    /// Returns the request line for `seeds`, which are some or all of the task's seeds.
     fn request(&self, task: &Self::Task, seeds: &Range<u64>) -> String;
-    /// What a seed of it is called on stderr.
+    /// Returns the name of a seed in messages on stderr.
     fn name(&self, task: &Self::Task, seed: u64) -> String;
-    /// Makes a result of what was heard, or another task.
+    /// Turns a response into a result, or into a follow-up task.
     fn hear(
         &self,
         task: &Self::Task,
@@ -65,17 +67,17 @@ pub trait Tasks: Sync {
     ) -> Result<(), Error>;
 }
 
-/// The workers of a sweep or study.
+/// The worker processes of a sweep or study.
 pub struct Fleet<'a> {
-    /// How they are started.
+    /// How workers are started.
     pub launch: Launch,
-    /// How many there are at a time.
+    /// The number of concurrent workers.
     pub jobs: usize,
-    /// No task begins after this is set, and those that run are dropped.
+    /// Once this returns true, no task is started and running tasks are abandoned.
     pub stop: Stop<'a>,
 }
 
-/// One thread's view.
+/// The state of the thread that drives one worker process at a time.
 struct Lane<'a, T: Tasks> {
     fleet: &'a Fleet<'a>,
     tasks: &'a T,
@@ -85,7 +87,7 @@ struct Lane<'a, T: Tasks> {
 }
 
 impl Fleet<'_> {
-    /// Runs all tasks; hands over what becomes known.
+    /// Runs all tasks, and passes each message to `on_message`.
     pub fn run<T: Tasks>(&self, tasks: &T, on: &mut dyn FnMut(News<T::Result>)) {
         let numbers = &AtomicU64::new(0);
         let (news, heard) = channel();
@@ -119,8 +121,8 @@ impl<T: Tasks> Lane<'_, T> {
         Ok(())
     }
 
-    /// Takes seeds off a task until none is left or the worker dies. A worker died of the suspect already.
-    /// `false` if all ends.
+    /// Runs `seeds`, removing each finished one, until none is left or the worker dies. `suspect`
+    /// is the seed that has already killed one worker. Returns `false` if the pool was stopped.
     fn serve(
         &mut self,
         task: &T::Task,
@@ -150,7 +152,7 @@ impl<T: Tasks> Lane<'_, T> {
                 }
                 Err(Lost::Died(_, why)) => {
                     let name = self.tasks.name(task, seed);
-                    let _ = self.news.send(News::Note(format!("{name}: {why}; tried once more\n")));
+                    let _ = self.news.send(News::Note(format!("{name}: {why}; retrying once\n")));
                     (*suspect, self.worker) = (Some(seed), None);
                     return Ok(true);
                 }

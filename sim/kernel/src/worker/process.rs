@@ -1,11 +1,13 @@
-//! A worker process as a sweep or study sees it: it answers seed by seed, so that what it dies of is known.
-//! The program is started again as it is in memory (`/proc/self/exe`), so a sweep survives that it is rebuilt
-//! meanwhile. A worker is a process group of its own: Ctrl-C is meant for the sweep, which then ends its
+//! The parent's handle to a worker process. The worker responds seed by seed, so the parent knows
+//! which seed killed it.
+//!
+//! Workers are started from `/proc/self/exe`, so a sweep survives a rebuild of the executable. Each
+//! worker has its own process group, so that Ctrl-C reaches only the parent, which then kills its
 //! workers.
 //!
-//! How it died is told in words that depend on the seed alone: the signal, and whether it was for want of
-//! stack or memory, which Rust says on stderr. A seed without a result after the sweep's patience, in wall
-//! time, is ended: that is a limit and no measurement, so it is generous.
+//! The description of a worker's death depends only on the seed: the signal, and whether Rust
+//! reported a stack overflow or an allocation failure on stderr. A worker that exceeds the seed
+//! timeout is killed. The timeout is in wall time and only guards against hangs, so it is generous.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -27,24 +29,25 @@ use crate::session::Session;
 /// `argv[0]` of every worker.
 pub(crate) const WORKER_NAME: &str = "worker";
 const NOT_SERVED: &str = "the program's `main` does not call `kernel::serve_if_worker` first";
-/// The interrupt is looked for this often.
+/// How often the stop flag is checked while waiting for a response.
 const GLANCE: Duration = Duration::from_millis(50);
 
-/// How workers of a sweep are started.
+/// The configuration for starting worker processes.
 #[derive(Clone, Debug)]
 pub struct Launch {
-    /// Everything behind the program's name.
+    /// The command-line arguments after the program name.
     pub arguments: Vec<String>,
-    /// What the sweep read: a worker that read something else runs something else.
+    /// Identifies the inputs that the parent read. A worker must report the same value, or it would
+    /// run something else.
     pub contents: String,
-    /// Wall time that a seed may take.
+    /// The wall time limit of a seed.
     pub patience: Duration,
-    /// Receives whatever the worker prints besides its answers.
+    /// Receives all worker output that is not a response.
     notes: fn(&str),
 }
 
 impl Launch {
-    /// Workers that get these `arguments`, must have read `contents`, and may take `patience` for a seed.
+    /// Creates a configuration whose workers' other output goes to the `session`.
     pub fn new(
         session: &Session,
         arguments: Vec<String>,
@@ -55,20 +58,20 @@ impl Launch {
     }
 }
 
-/// Why there is no result.
+/// Why a worker did not respond.
 #[derive(Debug)]
 pub(super) enum Lost {
-    /// The sweep ends.
+    /// The sweep or study was stopped.
     Stopped,
-    /// The worker is gone: the kind of failure, and how it died.
+    /// The worker died or was killed. Holds the failure class and a description.
     Died(Class, String),
 }
 
-/// A worker.
+/// A running worker process.
 pub struct Process {
-    /// Different for every worker of a sweep.
+    /// An id that is unique among the workers of a sweep or study.
     pub number: u64,
-    /// Seeds that it was asked for.
+    /// The number of seeds requested from this worker so far.
     pub served: u32,
     child: Child,
     stdin: ChildStdin,
@@ -76,7 +79,7 @@ pub struct Process {
     reason: Option<JoinHandle<Option<Reason>>>,
 }
 
-/// What a process says of its own death.
+/// The cause of death that a worker reported on stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reason {
     Memory,
@@ -91,12 +94,14 @@ impl Process {
         if own.next().is_some_and(|name| name == WORKER_NAME)
             && own.next().is_some_and(|command| command == *launch.arguments[0])
         {
-            // This process was meant to be a worker. Each of its own would start more.
+            // This process was itself started as a worker. Starting workers from it would recurse
+            // forever.
             return Err(failure(NOT_SERVED.to_string()));
         }
         let mut command = Command::new("/proc/self/exe");
         command.arg0(WORKER_NAME).args(&launch.arguments).process_group(0);
-        // Else the allocator maps a writable gigabyte at once, which counts against the worker's limit.
+        // Otherwise mimalloc maps a writable gigabyte at startup, which counts against the worker's
+        // memory limit.
         command.env("MIMALLOC_ARENA_EAGER_COMMIT", "0");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|e| failure(e.to_string()))?;
@@ -121,22 +126,24 @@ impl Process {
         let expected = json::to_string(&Ready::new(&launch.contents));
         match process.answer(0, stop, launch.patience) {
             Ok(text) if text == expected => Ok(process),
-            Ok(_) => Err(Error::data("the scenario or plan was changed during the sweep")),
+            Ok(_) => Err(Error::data(
+                "the scenario or plan changed while the sweep was running; run it again",
+            )),
             Err(Lost::Stopped) => Ok(process),
             Err(Lost::Died(_, why)) => Err(failure(format!(
-                "it did not start: {why}. Either its inputs have changed, or {NOT_SERVED}"
+                "failed to start: {why}. Either its inputs have changed, or {NOT_SERVED}"
             ))),
         }
     }
 
-    /// Hands over a request for so many seeds.
+    /// Sends a request line that covers `seeds` seeds.
     pub(super) fn send(&mut self, line: &str, seeds: u32) -> Result<(), Lost> {
         self.served += seeds;
         let sent = self.stdin.write_all(line.as_bytes());
         sent.and_then(|()| self.stdin.flush()).map_err(|_| self.buried())
     }
 
-    /// The most memory that the process has held, in bytes; 0 if the system does not say.
+    /// Returns the process's peak resident memory in bytes, or 0 if it is unavailable.
     pub fn memory_max(&self) -> u64 {
         let path = format!("/proc/{}/status", self.child.id());
         let status = std::fs::read_to_string(path).unwrap_or_default();
@@ -145,7 +152,7 @@ impl Process {
         kib.unwrap_or_default() * 1024
     }
 
-    /// Waits for the answer about a seed, the next of those that were asked for.
+    /// Waits for the response for `seed`, which must be the next of the requested seeds.
     pub(super) fn answer(
         &mut self,
         seed: u64,
@@ -172,9 +179,9 @@ impl Process {
         }
     }
 
-    /// Ends the process; how it ended if it had before.
+    /// Kills and reaps the process. Returns its exit status.
     fn end(&mut self) -> Option<ExitStatus> {
-        // One that is dying already keeps its own status.
+        // A process that is already exiting keeps its original status.
         let _ = self.child.kill();
         self.child.wait().ok()
     }
@@ -198,7 +205,8 @@ impl Drop for Process {
     }
 }
 
-/// Hands over answers until the process closes its stdout; the rest is what a node printed.
+/// Forwards responses until the worker closes its stdout. Other lines are node output, and go to
+/// `notes`.
 fn listen(stdout: impl Read, answers: &Sender<(u64, String)>, notes: fn(&str)) {
     for line in BufReader::new(stdout).split(b'\n') {
         let Ok(line) = line else { return };
@@ -215,7 +223,7 @@ fn listen(stdout: impl Read, answers: &Sender<(u64, String)>, notes: fn(&str)) {
     }
 }
 
-/// Passes on what a worker says on stderr, and remembers what it says of its death.
+/// Forwards a worker's stderr to `notes`, and returns the cause of death that it mentions, if any.
 fn forward(stderr: impl Read, notes: fn(&str)) -> Option<Reason> {
     let mut reason = None;
     for line in BufReader::new(stderr).split(b'\n') {
@@ -246,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deaths_have_words() {
+    fn exit_statuses_are_described() {
         assert_eq!(told(ExitStatus::from_raw(6)), "signal 6: SIGABRT");
         assert_eq!(told(ExitStatus::from_raw(11 | 0x80)), "signal 11: SIGSEGV");
         assert_eq!(told(ExitStatus::from_raw(64)), "signal 64");
@@ -254,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_names_its_reason() {
+    fn death_cause_is_parsed_from_stderr() {
         let stack = "thread 'seed 7' (123) has overflowed its stack";
         assert_eq!(reason_in(stack), Some(Reason::Stack));
         assert_eq!(reason_in("memory allocation of 99 bytes failed"), Some(Reason::Memory));

@@ -1,13 +1,13 @@
-//! Lines of runs add up: failures, shares, branches, counts.
+//! Tests of aggregating failures, tolerances, branches and counts.
 //!
-//! Lines are written here by hand; those of real runs are summed up by the tests of sweeps.
+//! The results here are synthetic. The sweep tests cover the results of real runs.
 
 use host::unit::Ratio;
 use serde_json::{Value, json};
 
 use super::*;
 
-/// Adds a result that has these fields, and defaults for the others.
+/// Adds a result with the given fields, and defaults for the others.
 fn add(tally: &mut Tally, fields: &Value) {
     let mut line =
         json!(SeedResult { digest: "ab".into(), ..SeedResult::empty("swarm", 0, Verdict::Pass) });
@@ -26,7 +26,7 @@ fn run(seed: u64, verdict: &str, class: Option<&str>, ms: f64) -> Value {
 }
 
 #[test]
-fn seeds_add_up() {
+fn results_are_aggregated() {
     let mut tally = Tally::default();
     add(&mut tally, &run(0, "pass", None, 5.0));
     assert!((tally.upper_bound().unwrap() - 0.95).abs() < 1e-9);
@@ -44,7 +44,7 @@ fn seeds_add_up() {
 }
 
 #[test]
-fn branches_count_with_their_seed() {
+fn branch_totals_count_towards_their_seed() {
     let mut line = run(3, "pass", None, 5.0);
     line["branched"] = json!({
         "sometimes": [{"name": "leader_changed", "count": 7}, {"name": "lag", "count": 1}],
@@ -60,7 +60,7 @@ fn branches_count_with_their_seed() {
 }
 
 #[test]
-fn undecided_seeds_are_tolerated_up_to_their_share() {
+fn unknown_seeds_are_tolerated_up_to_the_limit() {
     let undecided = |seed| json!({"seed": seed, "verdict": "unknown", "digest": "ab"});
     let mut tally = Tally::default();
     (0..99).for_each(|seed| add(&mut tally, &run(seed, "pass", None, 1.0)));
@@ -68,17 +68,17 @@ fn undecided_seeds_are_tolerated_up_to_their_share() {
     assert_eq!((tally.unknown.seeds, tally.failed, tally.undecided_too_often()), (1, 0, false));
     let bound = tally.upper_bound().unwrap();
     let fewer = 1.0 - 0.05f64.powf(1.0 / 99.0);
-    assert!((bound - fewer).abs() < 1e-12, "an undecided seed excludes nothing");
+    assert!((bound - fewer).abs() < 1e-12, "an unknown seed does not lower the bound");
     add(&mut tally, &undecided(100));
     assert!(tally.undecided_too_often());
     tally.tolerance.unknown_max = Ratio(20_000);
     assert!(!tally.undecided_too_often());
     add(&mut tally, &json!({"seed": 101, "verdict": "unknown", "digest": ""}));
-    assert_eq!((tally.unknown.seeds, tally.failed), (2, 1), "a seed that did not run is no tie");
+    assert_eq!((tally.unknown.seeds, tally.failed), (2, 1), "a seed that did not run is a failure");
 }
 
 #[test]
-fn starved_seeds_are_no_passes_and_are_tolerated_up_to_their_share() {
+fn vacuous_seeds_are_not_passes_and_are_tolerated_up_to_the_limit() {
     let starved = |seed| json!({"seed": seed, "verdict": "vacuous", "digest": "ab"});
     let mut tally = Tally::default();
     add(&mut tally, &starved(0));
@@ -102,7 +102,7 @@ fn one_seed_with_a_mistake_in_the_test_fails_a_large_sweep() {
 }
 
 #[test]
-fn what_a_sweep_alone_finds_has_codes_of_its_own() {
+fn flaky_and_died_seeds_have_distinct_exit_codes() {
     for (verdict, class, expected) in
         [("flaky", "nondeterminism", exit::NONDETERMINISM), ("fail", "died", exit::LIMIT)]
     {
@@ -121,7 +121,7 @@ fn what_a_sweep_alone_finds_has_codes_of_its_own() {
 }
 
 #[test]
-fn a_count_knows_in_how_many_seeds_it_was_seen() {
+fn count_metric_reports_its_nonzero_seeds() {
     let mut tally = Tally::default();
     for (seed, n) in [(0, 0), (1, 3), (2, 0), (3, 1)] {
         add(
