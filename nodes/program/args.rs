@@ -1,7 +1,8 @@
-//! What may be typed. Nodes come from the table in `mod.rs`, clients' commands from `Ask`; both say in
-//! their help what the environment and the exit codes mean. Typos are answered with the nearest word.
+//! The command line. Node commands come from the table in `mod.rs`, and client commands from
+//! `ClientCommand`. Each command's help documents the environment variables and exit codes. A typo
+//! gets the closest name as a suggestion.
 //!
-//! Left out: short options, and anything that a file could say better.
+//! Not supported: short options, and flags for anything that is better expressed in a config file.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use host::unit::parse_duration;
 use super::man::Man;
 use super::{NODES, Node};
 
-const ABOUT: &str = "Runs the node code that the simulator runs, on real sockets and a real disk, \
-                     and asks the nodes of a store";
+const ABOUT: &str = "Runs the same node code as the simulator, on real sockets and a real disk, and sends \
+     requests to a store";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -23,108 +24,108 @@ Examples:
   cargo real broker --me 1 --data b1 --peers 127.0.0.1:9192 --clients 127.0.0.1:9092
   echo hello | kcat -P -b 127.0.0.1:9092 -t greetings
 
-`store` and `broker` run a node; all other commands ask a store. A broker is asked by Kafka's own clients.
-`cargo real help COMMAND` explains one of them, with its exit codes.";
+`store` and `broker` run a node. All other commands are store clients; for a broker, use Kafka's clients.
+`cargo real help COMMAND` describes a command and its exit codes.";
 
 const SERVE: &str = "\
-FILE is TOML, with quantities as in scenarios; flags outrank it:
+FILE is TOML, with the same units as in scenarios. Flags override it:
 
-  me   = 1                        # which member this is; one file can serve all with --me and --data
-  data = \"n1\"                     # relative to the file's folder
-  [[member]]                      # one for each member, ids from 1
+  me   = 1                        # this member's id; with --me and --data, all members can share one file
+  data = \"n1\"                     # the data directory, relative to this file
+  [[member]]                      # one per member; ids start at 1
   id     = 1
-  peer   = \"127.0.0.1:7001\"       # where it listens for its peers
-  client = \"127.0.0.1:8001\"       # where it listens for clients; a broker tells them this address
+  peer   = \"127.0.0.1:7001\"       # listen address for peers
+  client = \"127.0.0.1:8001\"       # listen address for clients; a broker also advertises it
   [config]                        # settings, see below
   heartbeat = \"100ms\"
 
-SIGINT, SIGTERM and, unless it is ignored (nohup), SIGHUP ask for a graceful stop; a second one ends
-the process at once.
-Log lines go to stderr; those that cannot be written are lost. WAVETANK_LOG selects them as
-tracing-subscriber does: the default is `wavetank=info,warn`; `wavetank=debug` says more, `off` nothing.
-Exit codes: 0 stopped as asked, 3 a task panicked, 64 usage, 65 bad file, 74 input/output or a damaged
-disk, 130 a second signal.";
+SIGINT, SIGTERM and SIGHUP (unless ignored, as under nohup) start a graceful shutdown. A second signal
+exits immediately.
+Logs go to stderr; lines that cannot be written are dropped. WAVETANK_LOG is a tracing-subscriber filter:
+the default is `wavetank=info,warn`, `wavetank=debug` logs more, and `off` logs nothing.
+Exit codes: 0 graceful shutdown, 3 a task panicked, 64 usage error, 65 invalid config file, 74 I/O error or
+corrupt data on disk, 130 second signal.";
 
 const ASK: &str = "\
-Whom to ask comes from --clients or from the file that a node was started with (--config). Nodes say who
-they are and where the others listen, so --clients may be in any order, and one address may do.
-Log lines go to stderr; WAVETANK_LOG selects them (default `warn`; `wavetank=debug` says more).
-Exit codes: 0 done; 1 `not done`: surely not, and it will not be (no leader in time for a command, refused,
-a condition that did not hold, no such key); 6 `unknown`: a command may have been done, or may still be;
-6 `no answer`: nobody answered what only asks (get, range, status); 64 usage; 65 bad file; 74 input/output,
-or a result that cannot be written.";
+The members' addresses come from --clients, or from a node's config file (--config). Nodes report their ids
+and each other's addresses, so --clients may be in any order, and one address is usually enough.
+Logs go to stderr, filtered by WAVETANK_LOG (default `warn`; `wavetank=debug` logs more).
+Exit codes: 0 done; 1 `not done`: the command was not applied and never will be (no leader in time,
+rejected, version mismatch), or there is no such key; 6 `unknown`: the command may have been applied, or may
+still be; 6 `no answer`: a read (get, range, status) got no response; 64 usage error; 65 invalid config file;
+74 I/O error, including a result that cannot be written.";
 
-/// A node's flags.
+/// The flags of a node command.
 #[derive(Debug, Args)]
 pub struct Serve {
-    /// Read members, folder and settings from this file
+    /// Read the members, data directory and settings from this file
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Which member this node is, counted from 1
+    /// This node's member id, starting at 1
     #[arg(long, value_name = "N")]
     pub me: Option<u64>,
-    /// The node's folder; created if missing
+    /// The node's data directory; created if missing
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Where the members listen for each other, in the order of their ids
+    /// The members' peer addresses, in order of member id
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',', requires = "clients")]
     pub peers: Vec<String>,
-    /// Where the members listen for clients, in the same order
+    /// The members' client addresses, in the same order
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',', requires = "peers")]
     pub clients: Vec<String>,
-    /// Another value for a setting
+    /// Override a setting
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = pair, num_args = 1..)]
     pub sets: Vec<(String, String)>,
 }
 
-/// Whom a client asks, and how it answers.
+/// The options of every client command: addresses, timeout and output format.
 #[derive(Debug, Args)]
 pub struct Whom {
-    /// Where members listen for clients: one or more of them, in any order
+    /// The client addresses of one or more members, in any order
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',', conflicts_with = "config")]
     pub clients: Vec<String>,
-    /// Take the members from a node's file
+    /// Read the members from a node's config file
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// How long to try
+    /// How long to keep retrying
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = within)]
     pub within: Duration,
-    /// For people or machines
+    /// The output format
     #[arg(long, value_enum, default_value = "human")]
     pub format: Format,
 }
 
-/// For whom the output is.
+/// The output format of a client command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people; `get` writes the value as it is.
+    /// Plain text; `get` writes the raw value.
     Human,
-    /// For machines: one JSON object.
+    /// One JSON object.
     Json,
 }
 
-/// What is asked about members.
+/// The subcommands of `members`.
 #[derive(Debug, Subcommand)]
 pub enum Members {
-    /// Say who votes and who learns
+    /// List the voters and learners
     Show {
         #[command(flatten)]
         whom: Whom,
     },
-    /// Let hosts vote, once they have most of the log; also learners
+    /// Add hosts as voters once they have most of the log, or as learners
     Add {
-        /// Their ids
+        /// The member ids to add
         #[arg(required = true, value_name = "ID")]
         ids: Vec<u64>,
-        /// They are to learn, and not to vote
+        /// Add them as non-voting learners
         #[arg(long)]
         learner: bool,
         #[command(flatten)]
         whom: Whom,
     },
-    /// Let hosts neither vote nor learn any more
+    /// Remove voters or learners from the cluster
     Remove {
-        /// Their ids
+        /// The member ids to remove
         #[arg(required = true, value_name = "ID")]
         ids: Vec<u64>,
         #[command(flatten)]
@@ -132,7 +133,7 @@ pub enum Members {
     },
 }
 
-/// A value on its way into the store.
+/// The value to write, given as an argument, on stdin or in a file.
 #[derive(Debug, Args)]
 pub struct Value {
     /// The value; `-` reads it from stdin
@@ -143,10 +144,10 @@ pub struct Value {
     pub value_file: Option<PathBuf>,
 }
 
-/// The store's clients.
+/// The store's client commands.
 #[derive(Debug, Subcommand)]
 pub enum Ask {
-    /// Put a value under a key
+    /// Set the value of a key
     Put {
         /// The key
         key: String,
@@ -162,58 +163,58 @@ pub enum Ask {
         #[command(flatten)]
         whom: Whom,
     },
-    /// Delete a key, which need not be there
+    /// Delete a key; succeeds even if it does not exist
     Delete {
         /// The key
         key: String,
         #[command(flatten)]
         whom: Whom,
     },
-    /// Put a value if the key is at a version
+    /// Compare and set: write a value only if the key has the expected version
     Cas {
         /// The key
         key: String,
-        /// The version it must be at; 0: if there is no such key
+        /// The expected version; 0 means that the key must not exist
         expected: u64,
         #[command(flatten)]
         value: Value,
         #[command(flatten)]
         whom: Whom,
     },
-    /// Print keys and values in order
+    /// Print a range of keys and their values, in key order
     Range {
-        /// The first key
+        /// The first key (inclusive)
         #[arg(default_value = "")]
         from: String,
-        /// The key before which it ends; without it, to the last key
+        /// The end key (exclusive); by default, the range has no end
         #[arg(default_value = "")]
         to: String,
-        /// At most so many keys; the store has a bound of its own on bytes
+        /// Return at most N keys; the store also limits the size of the response
         #[arg(long, value_name = "N", default_value_t = 1000)]
         limit: u32,
         #[command(flatten)]
         whom: Whom,
     },
-    /// Let another member lead
+    /// Transfer leadership to another member
     Transfer {
-        /// Its id
+        /// The id of the new leader
         to: u64,
         #[command(flatten)]
         whom: Whom,
     },
-    /// Say who belongs to the cluster, or change it
+    /// Show or change the cluster's membership
     #[command(subcommand)]
     Members(Members),
-    /// Say of each member whom it follows and what it holds
+    /// Show each member's leader, applied index, key count and state hash
     Status {
         #[command(flatten)]
         whom: Whom,
     },
 }
 
-/// Everything that may be typed.
+/// Builds the command-line definition.
 pub fn command() -> Command {
-    // Cargo says so to what it starts.
+    // Cargo sets this variable for the programs that it runs.
     let built = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
     let program = if built { "cargo real" } else { "wavetank-node" };
     let base = Command::new(program)
@@ -221,7 +222,7 @@ pub fn command() -> Command {
         .version(env!("CARGO_PKG_VERSION"))
         .after_help(EXAMPLES.replace("cargo real", program))
         .subcommand_required(true);
-    // What is derived brings its own sentence, so ours comes last.
+    // Derived subcommands overwrite `about` with their doc comment, so set `ABOUT` last.
     let asks = Ask::augment_subcommands(base).mut_subcommands(|ask| ask.after_help(ASK));
     let asks = Man::augment_subcommands(asks).about(ABOUT);
     NODES.iter().fold(asks, |command, node| command.subcommand(serve(node)))
@@ -245,14 +246,14 @@ fn pair(text: &str) -> Result<(String, String), String> {
         Some((key, value)) if !key.trim().is_empty() => {
             Ok((key.trim().to_string(), value.trim().to_string()))
         }
-        _ => Err("write KEY=VALUE".to_string()),
+        _ => Err("expected KEY=VALUE".to_string()),
     }
 }
 
 fn within(text: &str) -> Result<Duration, String> {
     match parse_duration(text)? {
         span if span.is_zero() || span > Duration::from_secs(86_400) => {
-            Err("allowed: 1ns to 1d".to_string())
+            Err("must be between 1ns and 1d".to_string())
         }
         span => Ok(span),
     }
@@ -263,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_commands_are_sound_and_explain_themselves() {
+    fn commands_are_valid_and_document_exit_codes_and_logging() {
         command().debug_assert();
         let man = |sub: &Command| Man::has_subcommand(sub.get_name());
         for sub in command().get_subcommands_mut().filter(|sub| !man(sub)) {
@@ -275,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn each_node_says_what_it_is() {
+    fn help_describes_each_node_type() {
         let help = command().render_help().to_string();
         assert!(help.starts_with(&ABOUT[..40]), "{help}");
         for node in NODES {
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_typo_is_answered_with_the_nearest_word() {
+    fn typo_gets_closest_name_as_suggestion() {
         let says = |words: &[&str]| {
             let typed = [&["cargo real"], words].concat();
             command().try_get_matches_from(typed).unwrap_err().to_string()

@@ -1,12 +1,14 @@
-//! A client for people and scripts: one command, one answer, one exit code. It runs on a machine of its
-//! own without a disk, because the store's client asks a host for time and connections as nodes do.
+//! The store's command-line client: one command, one result, one exit code. It runs on a diskless
+//! `Machine`, because the store's client library gets time and connections from a `Host`, as nodes
+//! do.
 //!
-//! Exit codes keep apart what a script must keep apart: 1 is surely not done, 6 is nobody knows. A
-//! read that nobody answered is 6 too: the key may or may not be there.
+//! Exit code 1 means that the command was definitely not applied, and 6 that the outcome is
+//! unknown. A read without a response also exits with 6, because the key may or may not exist.
 //!
-//! Addresses that were typed are in no order, and one of them is enough: each node is asked who it is, one
-//! of them where the others are, and only then is asked what was wanted. A file says who is where, and is
-//! believed except by `status`, which says where it is wrong.
+//! Addresses on the command line may be in any order, and one is enough. Before sending the
+//! command, the client queries each address for its member id, and one node for the other members'
+//! addresses. The ids and addresses in a config file are trusted, except by `status`, which reports
+//! mismatches.
 
 use std::io::{self, Read};
 use std::process::ExitCode;
@@ -22,13 +24,13 @@ use super::args::{Ask, Value, Whom};
 use super::show::{self, Answer, Told};
 use super::{Failure, file, members, say};
 
-/// Longest value that is read; the store's own bound is lower.
+/// Maximum size of a value read from a file or stdin. The store's own limit is lower.
 const VALUE_MAX: u64 = 64 << 20;
 
-/// How long nodes have to say who they are before one is asked without knowing.
+/// Timeout for discovering the members' ids and addresses. After it, the command is sent anyway.
 const INTRODUCTION: Duration = Duration::from_millis(500);
 
-/// Asks, prints the answer, and says how it ended.
+/// Runs a client command, prints its result and returns the exit code.
 pub fn ask(ask: Ask) -> Result<ExitCode, Failure> {
     match ask {
         Ask::Put { key, value, whom } => {
@@ -69,7 +71,7 @@ pub fn ask(ask: Ask) -> Result<ExitCode, Failure> {
     }
 }
 
-/// One operation by one client, and the time that it has.
+/// Runs one operation on a new client, with the timeout from `--within`, and prints its result.
 fn one<T: Future<Output = Answer> + Send + 'static>(
     whom: &Whom,
     command: &'static str,
@@ -99,7 +101,7 @@ fn one<T: Future<Output = Answer> + Send + 'static>(
     Ok(code)
 }
 
-/// What each member says of itself.
+/// Prints the status of each member.
 fn status(whom: &Whom) -> Result<ExitCode, Failure> {
     let members = file::members(whom)?;
     let within = whom.within;
@@ -108,7 +110,8 @@ fn status(whom: &Whom) -> Result<ExitCode, Failure> {
     show::status(&members, whom.config.as_deref(), &told, whom.format)
 }
 
-/// All members are asked at once who they are, each by a client of its own: who is down holds up nobody.
+/// Queries the id and status of all members concurrently. Each gets a separate client, so that a
+/// member that is down does not delay the others.
 fn ask_all(machine: &Machine, members: &Members, within: Duration) -> Result<Vec<Told>, Failure> {
     let host = machine.host();
     let ask_one = |at: usize| {
@@ -129,8 +132,9 @@ fn ask_all(machine: &Machine, members: &Members, within: Duration) -> Result<Vec
     told.map_err(|_| panicked(machine))
 }
 
-/// Where members listen, by the word of the first that answered. Nobody's word is an empty one: nodes of
-/// an earlier version know no such question, and those who were typed may do.
+/// Fetches the members' client addresses from the first node that responded. Returns an empty list
+/// on failure: older nodes do not support this request, and the addresses on the command line may
+/// be enough.
 fn others(
     machine: &Machine,
     members: &Members,
@@ -149,9 +153,9 @@ fn others(
     all
 }
 
-/// Members by what they say of themselves, each once, where they were typed; then those of whom they told.
-/// Who says nothing is taken for one of those that are missing, in order; a guess that is wrong costs an
-/// attempt.
+/// Builds the member list, sorted by id. A node that responded keeps its command-line address, and
+/// other members get their discovered address. Addresses that did not respond get the unused ids in
+/// order; a wrong guess only costs one attempt.
 fn arranged(members: &Members, told: &[Told], others: &[(u64, Addr)]) -> Members {
     let mut all: Vec<Member> = Vec::new();
     let mut add = |id: u64, addr: &Addr| {
@@ -171,7 +175,7 @@ fn arranged(members: &Members, told: &[Told], others: &[(u64, Addr)]) -> Members
     Members { me: 0, all }
 }
 
-/// A number that no other client bears, but for a chance of one in 2^64.
+/// Returns a random 64-bit client id.
 fn identity(host: &Host) -> u64 {
     host.rng("client", 0).bits()
 }
@@ -191,13 +195,15 @@ fn read_value(value: Value) -> Result<Bytes, Failure> {
     let read = source.take(VALUE_MAX + 1).read_to_end(&mut bytes);
     read.map_err(|why| Failure::io(format!("{name}: {why}")))?;
     if bytes.len() as u64 > VALUE_MAX {
-        return Err(Failure::usage(format!("{name} holds more than {VALUE_MAX} bytes")));
+        return Err(Failure::usage(format!(
+            "{name} is larger than the limit of {VALUE_MAX} bytes"
+        )));
     }
     Ok(bytes.into())
 }
 
 fn cannot(why: io::Error) -> Failure {
-    Failure::io(format!("the client cannot start: {why}"))
+    Failure::io(format!("cannot start the client: {why}"))
 }
 
 fn panicked(machine: &Machine) -> Failure {
@@ -211,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn typed_addresses_are_in_no_order() {
+    fn command_line_addresses_may_be_in_any_order() {
         let at = |text: &str| Addr::from(text);
         let typed = ["c:1", "x:1", "a:1", "a:1"];
         let members = (1..).zip(typed).map(|(id, addr)| Member::new(id, at(addr), at(addr)));
@@ -226,7 +232,7 @@ mod tests {
             all.iter().map(|(id, addr)| (*id, addr.to_string())).collect()
         };
         assert_eq!(pairs(&[]), expected(&[(1, "a:1"), (2, "x:1"), (3, "c:1")]));
-        // What was typed worked; of the others the nodes know.
+        // A command-line address that responded wins over a discovered one.
         let known = [(1, at("inside:1")), (2, at("b:1"))];
         let all = [(1, "a:1"), (2, "b:1"), (3, "c:1"), (4, "x:1")];
         assert_eq!(pairs(&known), expected(&all));

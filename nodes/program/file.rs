@@ -1,9 +1,9 @@
-//! From flags and a file to what a node or a client needs. A file is read with the reader that scenarios
-//! use: bounded in size and depth, unknown keys refused with the nearest one, every problem with
-//! file, line and column. A relative folder in it is relative to the file, one that is typed is
-//! relative to where it was typed.
+//! Builds the configuration of a node or a client from flags and a config file. The file is parsed
+//! by the same reader as scenarios: size and depth are limited, an unknown key is rejected with the
+//! closest match, and every error has a file, line and column. A relative data directory is
+//! relative to the config file, or to the working directory if given as a flag.
 //!
-//! Left out: other files named by a file, and anything from the environment.
+//! Not supported: including other files, and settings from environment variables.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use host::{Addr, Member, Members};
 use super::args::{Serve, Whom};
 use super::{Config, Failure, NODES, Node};
 
-/// What there is to run.
+/// Everything needed to start a node.
 pub struct Order {
     pub(super) node: &'static Node,
     pub(super) config: Box<dyn Config>,
@@ -24,7 +24,7 @@ pub struct Order {
     pub(super) data: PathBuf,
 }
 
-/// What a file says besides settings.
+/// The contents of a config file, other than `[config]`.
 #[derive(Default)]
 struct Said {
     me: Option<u64>,
@@ -32,7 +32,7 @@ struct Said {
     members: Vec<Member>,
 }
 
-/// What flags and file come to.
+/// Merges the flags and the config file, and validates the result.
 pub fn order(node: &'static Node, given: &Serve) -> Result<Order, Failure> {
     let filed = match &given.config {
         Some(path) => document(path)?,
@@ -52,26 +52,25 @@ pub fn order(node: &'static Node, given: &Serve) -> Result<Order, Failure> {
         if let Some(path) = &given.config {
             return Err(no_members(path));
         }
-        let text = "who are the members? give --config FILE, or --peers and --clients";
+        let text = "no members given; pass --config FILE, or --peers and --clients";
         return Err(Failure::usage(text));
     }
     let me =
-        given.me.or(said.me).ok_or_else(|| Failure::usage("which member is this? give --me N"))?;
+        given.me.or(said.me).ok_or_else(|| Failure::usage("no member id given; pass --me N"))?;
     let members = Members { me, all };
     if members.get(me).is_none() {
-        let text =
-            format!("member {me} is not among the members; there are 1 to {}", members.all.len());
+        let text = format!("there is no member {me}; valid ids are 1 to {}", members.all.len());
         return Err(wrong(given, given.me.is_some(), &text));
     }
     if node.tells_addresses {
         reachable(&members.all).map_err(|why| wrong(given, are_typed, &why))?;
     }
     let data = given.data.clone().or(said.data);
-    let data = data.ok_or_else(|| Failure::usage("where are its files? give --data DIR"))?;
+    let data = data.ok_or_else(|| Failure::usage("no data directory given; pass --data DIR"))?;
     Ok(Order { node, config, members, data })
 }
 
-/// What makes no sense, and whether it was typed or is the file's.
+/// Returns a usage error if the invalid value came from a flag, and a config file error otherwise.
 fn wrong(given: &Serve, typed: bool, text: &str) -> Failure {
     match &given.config {
         Some(path) if !typed => Failure::bad_file(format!("{}: {text}", path.display())),
@@ -79,23 +78,25 @@ fn wrong(given: &Serve, typed: bool, text: &str) -> Failure {
     }
 }
 
-/// An address that means all of a machine's own is good to listen at, and leads nobody there.
+/// Returns whether `addr` is a wildcard such as `0.0.0.0`, which is valid for listening but not for
+/// connecting.
 pub fn leads_nowhere(addr: &Addr) -> bool {
     addr.0.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_unspecified())
 }
 
-/// Whether clients reach all members where they are told to.
+/// Checks that no member would advertise a wildcard address to clients.
 fn reachable(members: &[Member]) -> Result<(), String> {
     match members.iter().map(|member| &member.client_addr).find(|addr| leads_nowhere(addr)) {
         Some(addr) => Err(format!(
-            "clients are told to connect to {addr}, which is no machine's address; name one at \
-             which they reach this member"
+            "cannot advertise the wildcard address {addr} to clients; use an address at which \
+             they can reach this member"
         )),
         None => Ok(()),
     }
 }
 
-/// Settings that each can be had, but not together: the typist's if the file's alone would do.
+/// Returns the error for settings that conflict with each other. It is a usage error if the file is
+/// valid without `--set`, and a config file error otherwise.
 fn blame(node: &Node, filed: &Doc, given: &Serve, why: &str) -> Failure {
     let mut config = (node.config)();
     let alone = read(filed, given.config.as_deref(), &(node.fields)(), config.as_mut());
@@ -108,17 +109,18 @@ fn blame(node: &Node, filed: &Doc, given: &Serve, why: &str) -> Failure {
 }
 
 fn no_members(path: &Path) -> Failure {
-    let text = "it names no members; write a [[member]] with id, peer and client for each";
+    let text = "no members are defined; add a [[member]] table with id, peer and client for each";
     Failure::bad_file(format!("{}: {text}", path.display()))
 }
 
-/// A file of another node than the one that is asked.
+/// Returns the error for a config file that belongs to a different node type.
 fn another(path: &Path, asked: &str, other: &str) -> Failure {
-    let text = format!("it has settings of a {other}, but this asks a {asked}");
+    let text = format!("this file configures a {other}, but the command needs a {asked}");
     Failure::bad_file(format!("{}: {text}", path.display()))
 }
 
-/// Whom a client may ask; typed addresses are numbered as they come.
+/// Returns the members that a client may contact. Addresses from `--clients` are numbered in the
+/// order given.
 pub fn members(whom: &Whom) -> Result<Members, Failure> {
     let all = match &whom.config {
         Some(path) => {
@@ -141,7 +143,7 @@ pub fn members(whom: &Whom) -> Result<Members, Failure> {
         if let Some(path) = &whom.config {
             return Err(no_members(path));
         }
-        let text = "whom to ask? give --clients ADDR,... or --config FILE with its members";
+        let text = "no address to connect to; pass --clients ADDR,... or --config FILE";
         return Err(Failure::usage(text));
     }
     Ok(Members { me: 0, all })
@@ -155,7 +157,7 @@ fn document(path: &Path) -> Result<Doc, Failure> {
     Doc::parse(&path.display().to_string(), &text, "").map_err(|problems| refuse(&problems))
 }
 
-/// Problems of a file are the file's, those of `--set` the typist's.
+/// Returns a usage error if all problems come from `--set`, and a config file error otherwise.
 fn refuse(problems: &[Problem]) -> Failure {
     let text = problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("\n");
     let typed = problems.iter().all(|problem| problem.place == "--set");
@@ -173,7 +175,8 @@ fn read(
     if let Some(text) = reader.one("", "me") {
         match text.parse() {
             Ok(me) => said.me = Some(me),
-            Err(_) => reader.problem("me", format!("`{text}` is not a member's id, such as 1")),
+            Err(_) => reader
+                .problem("me", format!("`{text}` is not a member id; expected a number such as 1")),
         }
     }
     if let Some(text) = reader.one("", "data") {
@@ -205,7 +208,7 @@ fn member(reader: &mut Reader<'_>, section: &str) -> Option<Member> {
     });
     let [Some(id), Some(peer), Some(client)] = texts else { return None };
     let id = id.parse().ok().filter(|id| *id > 0).or_else(|| {
-        reader.problem(&format!("{section}.id"), "ids are counted from 1");
+        reader.problem(&format!("{section}.id"), "expected a member id of 1 or more");
         None
     });
     let peer = address(&peer).map_err(|why| reader.problem(&format!("{section}.peer"), why)).ok();
@@ -214,10 +217,14 @@ fn member(reader: &mut Reader<'_>, section: &str) -> Option<Member> {
     Some(Member::new(id?, peer?, client?))
 }
 
-/// Members as flags give them: the first is 1.
+/// Builds the members from `--peers` and `--clients`, with ids starting at 1.
 fn flagged(peers: &[String], clients: &[String]) -> Result<Vec<Member>, Failure> {
     if peers.len() != clients.len() {
-        let text = format!("--peers names {} members, --clients {}", peers.len(), clients.len());
+        let text = format!(
+            "--peers and --clients must have the same number of addresses, but have {} and {}",
+            peers.len(),
+            clients.len()
+        );
         return Err(Failure::usage(text));
     }
     let pairs = (1..).zip(peers.iter().zip(clients));
@@ -234,24 +241,29 @@ fn address(text: &str) -> Result<Addr, String> {
     };
     match text.rsplit_once(':').is_some_and(good) {
         true => Ok(Addr::from(text)),
-        false => Err(format!("`{text}` is not an address; write for example 127.0.0.1:7001")),
+        false => {
+            Err(format!("`{text}` is not an address; expected HOST:PORT, such as 127.0.0.1:7001"))
+        }
     }
 }
 
-/// Ids 1 to the number of members, and no address twice.
+/// Checks that the ids are 1 to the number of members, and that no address is repeated.
 fn consistent(members: &[Member]) -> Result<(), String> {
     let gap = (1..).zip(members).find(|(id, member)| member.id != *id);
     if let Some((id, member)) = gap {
         return Err(match member.id < id {
-            true => format!("there are two members {}", member.id),
-            false => format!("there is a member {}, but none is {id}", member.id),
+            true => format!("duplicate member id {}", member.id),
+            false => format!(
+                "member {} is defined, but member {id} is missing; ids must be consecutive",
+                member.id
+            ),
         });
     }
     let mut addrs: Vec<&Addr> =
         members.iter().flat_map(|m| [&m.peer_addr, &m.client_addr]).collect();
     addrs.sort();
     match addrs.windows(2).find(|pair| pair[0] == pair[1]) {
-        Some(pair) => Err(format!("{} is given twice", pair[0])),
+        Some(pair) => Err(format!("address {} is used twice", pair[0])),
         None => Ok(()),
     }
 }
@@ -274,21 +286,21 @@ mod tests {
     }
 
     fn says(text: &str) -> String {
-        let failure = parse(text).err().expect("a problem");
+        let failure = parse(text).err().expect("an error");
         assert_eq!(failure.code, 65);
         failure.text
     }
 
     #[test]
-    fn the_manuals_file_works() {
+    fn example_from_the_manual_parses() {
         let page = include_str!("../../sim/docs/store.md");
         let block = page.split("```toml\n").nth(1).and_then(|b| b.split("```").next());
-        let said = parse(block.expect("a file on the page")).ok().unwrap();
+        let said = parse(block.expect("a TOML example in the manual")).ok().unwrap();
         assert_eq!((said.me, said.members.len()), (Some(1), 3));
     }
 
     #[test]
-    fn a_file_says_who_where_and_how() {
+    fn file_gives_id_data_directory_and_members() {
         let said = parse(GOOD).ok().unwrap();
         assert_eq!((said.me, said.data), (Some(2), Some(PathBuf::from("dir/n2"))));
         assert_eq!(said.members[1], Member::new(2, "b:1", "b:2"));
@@ -297,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_with_its_place() {
+    fn errors_include_their_location() {
         let changed = |from: &str, to: &str| says(&GOOD.replace(from, to));
         assert_eq!(
             changed("me = 2", "mee = 2"),
@@ -314,15 +326,15 @@ mod tests {
         assert!(
             changed("\"b:1\"", "\"b\"").starts_with("dir/x.toml:9:8: member.1.peer: `b` is not")
         );
-        assert!(changed("b:1", "a:2").contains("a:2 is given twice"));
-        assert!(changed("id = 2", "id = 1").contains("two members 1"));
-        assert!(changed("id = 2", "id = 7").contains("none is 2"));
+        assert!(changed("b:1", "a:2").contains("a:2 is used twice"));
+        assert!(changed("id = 2", "id = 1").contains("duplicate member id 1"));
+        assert!(changed("id = 2", "id = 7").contains("member 2 is missing"));
         assert!(changed("[[member]]\nid = 1", "[[membre]]\nid = 1").contains("`member`"));
         assert!(says(&"x".repeat(host::doc::FILE_MAX + 1)).contains("a file may have"));
     }
 
     #[test]
-    fn a_wrong_set_is_the_typists() {
+    fn invalid_set_flag_is_a_usage_error() {
         let mut doc = Doc::parse("x.toml", GOOD, "").unwrap();
         doc.set("config.hartbeat", "1ms");
         let mut config = store::Config::default();
@@ -332,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_asks_with_the_file_of_another_node_is_told() {
+    fn client_rejects_config_file_of_another_node_type() {
         let path = std::env::temp_dir().join(format!("wavetank-{}-b.toml", std::process::id()));
         let text = GOOD.replace("heartbeat = \"60ms\"", "num_partitions = \"1\"");
         std::fs::write(&path, text).unwrap();
@@ -342,14 +354,15 @@ mod tests {
             within: std::time::Duration::from_secs(1),
             format: super::super::args::Format::Human,
         };
-        let failure = members(&whom).expect_err("a problem");
+        let failure = members(&whom).expect_err("an error");
         let _ = std::fs::remove_file(path);
-        let told = failure.text.ends_with("it has settings of a broker, but this asks a store");
+        let told =
+            failure.text.ends_with("this file configures a broker, but the command needs a store");
         assert_eq!((failure.code, told), (65, true), "{}", failure.text);
     }
 
     #[test]
-    fn clients_are_told_no_address_that_leads_nowhere() {
+    fn broker_rejects_wildcard_client_address() {
         let given = |client: &str| Serve {
             config: None,
             me: Some(1),
@@ -360,10 +373,15 @@ mod tests {
         };
         let broker = NODES.iter().find(|node| node.word == "broker").expect("a broker");
         for nowhere in ["0.0.0.0:2", "[::]:2"] {
-            let failure = order(broker, &given(nowhere)).err().expect("a problem");
-            let told = failure.text.contains(&format!("told to connect to {nowhere}, which"));
+            let failure = order(broker, &given(nowhere)).err().expect("an error");
+            let told = failure
+                .text
+                .contains(&format!("cannot advertise the wildcard address {nowhere} to"));
             assert_eq!((failure.code, told), (64, true), "{}", failure.text);
-            assert!(order(&NODES[0], &given(nowhere)).is_ok(), "a store tells nobody");
+            assert!(
+                order(&NODES[0], &given(nowhere)).is_ok(),
+                "a store accepts a wildcard address"
+            );
         }
         assert!(order(broker, &given("host:2")).is_ok());
     }
@@ -380,25 +398,25 @@ mod tests {
             clients: Vec::new(),
             sets: sets.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
         };
-        let failure = order(&NODES[0], &given).err().expect("a problem");
+        let failure = order(&NODES[0], &given).err().expect("an error");
         let _ = std::fs::remove_file(path);
         failure
     }
 
     #[test]
-    fn who_is_to_blame_is_said() {
+    fn errors_are_attributed_to_the_flag_or_the_file() {
         let typed = ordered(GOOD, &[("heartbeat", "30s")]);
         assert_eq!((typed.code, typed.text.starts_with("--set: ")), (64, true), "{}", typed.text);
         let both = ordered(&GOOD.replace("60ms", "30s"), &[("reads", "index"), ("reads", "lease")]);
         assert_eq!((both.code, both.text.contains(".toml: ")), (65, true), "{}", both.text);
         let empty = ordered("", &[("reads", "index"), ("reads", "lease"), ("reads", "index")]);
-        let named = empty.text.contains(".toml: it names no members");
+        let named = empty.text.contains(".toml: no members are defined");
         assert_eq!((empty.code, named), (65, true), "{}", empty.text);
     }
 
     proptest! {
         #[test]
-        fn no_file_panics(text in ".{0,200}", cut in 0usize..300) {
+        fn parsing_never_panics(text in ".{0,200}", cut in 0usize..300) {
             let _ = parse(&text);
             let _ = parse(&GOOD.chars().take(cut).collect::<String>());
             let _ = address(&text);

@@ -1,14 +1,13 @@
-//! Which kind of node a data folder was made by, and in which format. Each kind finds nothing of
-//! its own in another's folder, takes it for an empty one, and leaves there what the other must
-//! refuse; and what a later format means an earlier version cannot know. So the program writes both
-//! into a small file before a node first sees the folder, and reads it before each later start. It
-//! says `store` in format 1, `store 2` in format 2.
+//! The `kind` file, which records the node type and format of a data directory. Without it, a node
+//! would treat another type's directory as empty, and write files there that the other type must
+//! reject. An old version also cannot interpret a newer format. So the program writes the file
+//! before a node first opens the directory, and checks it before every later start. It contains
+//! `store` for format 1, and `store 2` for format 2.
 //!
-//! One number stands for all that is in the folder. A version that can read formats before its own
-//! writes its own number into such a folder before the node sees it: from then on there may be what
-//! an earlier version cannot read. A folder that has other files and not this one was made by no
-//! node, or has lost a part: nothing is begun in it. Left out: the member and the cluster, which the
-//! node's log knows.
+//! One format number covers the whole directory. A version that opens an older format first writes
+//! its own number, because it may then write data that older versions cannot read. A non-empty
+//! directory without a `kind` file is rejected: either no node created it, or it has lost files.
+//! The member id and the cluster are recorded in the node's log, not here.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -17,18 +16,18 @@ use std::path::Path;
 
 use rustix::fs::{Access, access};
 
-/// The file, and what it is called until it is whole.
+/// The file's name, and its temporary name while it is being written.
 const KIND: &str = "kind";
 const UNFINISHED: &str = "kind.new";
-/// What a file system of its own has at its root.
+/// The only entry in the root of a newly created file system.
 const LOST: &str = "lost+found";
 
-/// Makes the folder one of this kind of node, in the last of these formats, if it is empty or of one of
-/// them. An error, and nothing written, if it is another's or of another format, or if nothing can be
-/// written there.
+/// Marks `dir` as belonging to `node_type`, in the last of `formats`. The directory must be empty,
+/// or already of that type and in one of `formats`. Otherwise, or if it is not writable, returns an
+/// error and writes nothing.
 pub fn claim(folder: &Path, word: &str, formats: RangeInclusive<u32>) -> io::Result<()> {
     access(folder, Access::WRITE_OK | Access::EXEC_OK)
-        .map_err(|why| saying("nothing can be written there", &why.into()))?;
+        .map_err(|why| saying("the directory is not writable", &why.into()))?;
     match fs::read_to_string(folder.join(KIND)) {
         Ok(text) if compare(&text, word, &formats)? == *formats.end() => return Ok(()),
         Ok(_) => {}
@@ -39,17 +38,22 @@ pub fn claim(folder: &Path, word: &str, formats: RangeInclusive<u32>) -> io::Res
         .map_err(|why| saying(&format!("cannot write `{KIND}`"), &why))
 }
 
-/// The format that the file names, if it names this kind of node and one of these formats.
+/// Returns the format in the `kind` file's `text`, or an error unless it names `node_type` and one
+/// of `formats`.
 fn compare(text: &str, word: &str, formats: &RangeInclusive<u32>) -> io::Result<u32> {
     let (kind, number) = text.trim_end().split_once(' ').unwrap_or((text.trim_end(), "1"));
     if kind.is_empty() {
-        let text =
-            format!("its file `{KIND}` is empty, and should name the kind of node that made it");
+        let text = format!(
+            "the file `{KIND}` is empty; it should name the type of node that created this \
+                 directory"
+        );
         return Err(refused(text));
     }
     if kind != word {
         let kind = kind.escape_debug();
-        return Err(refused(format!("this folder belongs to a {kind}, and this is a {word}")));
+        return Err(refused(format!(
+            "this directory belongs to a {kind}, but this node is a {word}"
+        )));
     }
     let mut known = formats.clone();
     known.find(|format| number == format.to_string()).ok_or_else(|| {
@@ -59,8 +63,8 @@ fn compare(text: &str, word: &str, formats: &RangeInclusive<u32>) -> io::Result<
             (first, last) => format!("formats {first} to {last}"),
         };
         refused(format!(
-            "this folder was written by a {word} of format {number}, and this version reads {read}: run \
-             the version that wrote it"
+            "this directory was written by a {word} in format {number}, but this version only \
+             reads {read}; run the version that wrote it"
         ))
     })
 }
@@ -70,19 +74,19 @@ fn empty(folder: &Path) -> io::Result<()> {
         let name = entry?.file_name();
         if name != UNFINISHED && name != LOST {
             let name = name.display();
-            let text = format!("this folder has `{name}`, but no file `{KIND}` as a node's has");
-            return Err(refused(format!("{text}; a new node begins in an empty one")));
+            let text = format!("this directory contains `{name}` but no `{KIND}` file");
+            return Err(refused(format!("{text}; a new node needs an empty directory")));
         }
     }
     Ok(())
 }
 
-/// Durable before the node begins, and whole whenever it is there.
+/// Writes the `kind` file atomically and durably.
 fn write(folder: &Path, word: &str, format: u32) -> io::Result<()> {
     let unfinished = folder.join(UNFINISHED);
     let mut file = File::create(&unfinished)?;
     match format {
-        // As it was before there were numbers, so that such a version reads it too.
+        // Omit the number, so that versions from before format numbers can read the file.
         1 => writeln!(file, "{word}")?,
         _ => writeln!(file, "{word} {format}")?,
     }
@@ -112,25 +116,25 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_stays_with_the_kind_that_made_it() {
+    fn directory_is_bound_to_the_node_type_that_created_it() {
         let folder = folder("kind");
-        // What a start leaves that was broken off.
+        // Left behind by an interrupted start.
         fs::write(folder.join(UNFINISHED), "bro").unwrap();
         claim(&folder, "store", 1..=1).unwrap();
         fs::write(folder.join("data"), "").unwrap();
         claim(&folder, "store", 1..=1).unwrap();
         let says = |word| claim(&folder, word, 1..=1).unwrap_err().to_string();
-        assert_eq!(says("broker"), "this folder belongs to a store, and this is a broker");
+        assert_eq!(says("broker"), "this directory belongs to a store, but this node is a broker");
         fs::write(folder.join(KIND), "").unwrap();
-        assert!(says("store").starts_with("its file `kind` is empty"));
+        assert!(says("store").starts_with("the file `kind` is empty"));
         fs::remove_file(folder.join(KIND)).unwrap();
-        assert!(says("store").starts_with("this folder has `data`, but no file `kind`"));
+        assert!(says("store").starts_with("this directory contains `data` but no `kind` file"));
         assert!(!folder.join(KIND).exists());
         fs::remove_dir_all(folder).unwrap();
     }
 
     #[test]
-    fn a_folder_has_one_format() {
+    fn older_format_is_upgraded_and_unknown_format_is_rejected() {
         let folder = folder("format");
         let file = folder.join(KIND);
         claim(&folder, "store", 1..=1).unwrap();
@@ -143,19 +147,19 @@ mod tests {
             fs::write(&file, text).unwrap();
             let why = claim(&folder, "store", 1..=1).unwrap_err().to_string();
             let said = format!(
-                "this folder was written by a store of format {number}, and this version reads \
-                 format 1: run the version that wrote it"
+                "this directory was written by a store in format {number}, but this version only \
+                 reads format 1; run the version that wrote it"
             );
             assert_eq!((why, fs::read_to_string(&file).unwrap()), (said, text.to_string()));
         }
         fs::write(&file, "store\n").unwrap();
-        // A folder of an earlier format, and then one of its own.
+        // Open a directory in an older format, and then again in the current one.
         claim(&folder, "store", 1..=2).unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), "store 2\n");
         claim(&folder, "store", 1..=2).unwrap();
         assert!(claim(&folder, "store", 1..=1).is_err());
         let why = claim(&folder, "store", 3..=4).unwrap_err().to_string();
-        assert!(why.contains("of format 2, and this version reads formats 3 to 4"), "{why}");
+        assert!(why.contains("in format 2, but this version only reads formats 3 to 4"), "{why}");
         fs::remove_dir_all(folder).unwrap();
     }
 }

@@ -1,9 +1,9 @@
-//! `members`: who belongs to the cluster, and changes of that. Every change is made from what the
-//! leader said the members are, and only if they still are when it begins: two people who change them
-//! at once undo nothing of each other's.
+//! The `members` command, which shows and changes the cluster's membership. A change is based on
+//! the membership that the leader reported, and starts only if that is still current. So concurrent
+//! changes never undo each other.
 //!
-//! A host that is added follows as a learner until it has most of the log, and votes from then on.
-//! Left out: hosts that the nodes' files do not name.
+//! An added host is a learner until it has most of the log, and then becomes a voter. Not
+//! supported: hosts that are not listed in the nodes' config files.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use store::client::{Client, Membership, Target};
 use super::args::{Members, Whom};
 use super::show::Answer;
 
-/// What becomes of the members.
+/// A requested membership change.
 pub enum Change {
-    /// Nothing; who are they?
+    /// No change; only show the membership.
     None,
-    /// These vote.
+    /// Make these hosts voters.
     Vote(Vec<u64>),
-    /// These learn.
+    /// Make these hosts learners.
     Learn(Vec<u64>),
-    /// These are left out.
+    /// Remove these hosts.
     Leave(Vec<u64>),
 }
 
 impl Members {
-    /// The change, and whom to ask.
+    /// Splits the command into the change and the client options.
     pub fn parts(self) -> (Change, Whom) {
         match self {
             Members::Show { whom } => (Change::None, whom),
@@ -37,7 +37,7 @@ impl Members {
 }
 
 impl Change {
-    /// What is to be, where these are the members.
+    /// Returns the membership that results from applying this change to `current`.
     fn target(&self, now: &Membership) -> Target {
         let Membership { index, voters, learners, .. } = now.clone();
         let since = Some(index);
@@ -56,7 +56,7 @@ impl Change {
     }
 }
 
-/// Asks who the members are, and for the change.
+/// Fetches the current membership, and requests the change, if any.
 pub async fn perform(client: &mut Client, change: Change, within: Duration) -> Answer {
     match client.members(within).await {
         Err(why) => Answer::Silence { why: why.to_string() },
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_keeps_whom_it_does_not_name() {
+    fn change_keeps_members_that_it_does_not_name() {
         let now =
             Membership { index: 7, voters: vec![1, 2, 3], outgoing: vec![], learners: vec![4] };
         let made = |change: Change| {

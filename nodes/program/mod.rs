@@ -1,12 +1,12 @@
-//! Which commands there are, and which nodes. `NODES` is the one table of nodes: a word in it is a
-//! command that runs such a node (`serve`), with settings from flags and a file (`file`). The other
-//! commands are the store's clients (`ask`), and `show` prints what they learned. A broker needs none
-//! here: it speaks Kafka's protocol, and Kafka's clients exist.
+//! Command dispatch and the table of node types. Each entry in `NODES` is a subcommand that runs
+//! that node (`serve`), with settings from flags and a config file (`file`). The other commands are
+//! store clients (`client`), whose results `output` prints. The broker needs no client here,
+//! because it works with Kafka's clients.
 //!
-//! A line for people that cannot be written is lost and nothing else: a full disk under the log, or a
-//! reader of stderr that has gone, must not end a node. A result that cannot be written is an error.
+//! A log line or diagnostic that cannot be written is dropped: a full log disk or a closed stderr
+//! pipe must not terminate a node. Failing to write a command's result is an error.
 //!
-//! Left out: a supervisor.
+//! Not supported: supervising or restarting nodes.
 
 mod args;
 mod ask;
@@ -32,15 +32,16 @@ use host::settings::{Field, Settings};
 use host::{Host, Members};
 use tracing_subscriber::EnvFilter;
 
-/// A running node.
+/// The future of a running node.
 type Running = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
-/// A node's configuration on its way to the node.
+/// The configuration of any node type, as a trait object.
 trait Config: Send {
     fn set(&mut self, name: &str, text: &str) -> Result<(), String>;
     fn validate(&self) -> Result<(), String>;
-    /// What clients may cost the machine. It keeps fewer connections than the node itself would, so that
-    /// it is a stranger who gives way and not a newcomer.
+    /// Returns the resource limits for client connections. The connection limit is below the node's
+    /// own, so that the host evicts a connection that has sent no message before the node rejects a
+    /// new client.
     fn clients(&self) -> Bounds;
     fn run(self: Box<Self>, host: Host, members: Members) -> Running;
 }
@@ -74,7 +75,7 @@ impl Config for broker::Config {
     }
 
     fn clients(&self) -> Bounds {
-        // What is longer is not read.
+        // Longer messages are not read.
         let frame = self.own.request_max.0.max(2 * self.own.message_max.0);
         let connections = fewer(self.own.max_connections);
         Bounds { connections, frame, unfinished: UNFINISHED, window: WINDOW }
@@ -85,25 +86,26 @@ impl Config for broker::Config {
     }
 }
 
-/// Three quarters of what the node keeps.
+/// Returns three quarters of the node's own connection limit.
 fn fewer(most: u64) -> usize {
     let most = usize::try_from(most).unwrap_or(usize::MAX);
     (most - most / 4).max(1)
 }
 
-/// A node that this program can run.
+/// A type of node that this program can run.
 struct Node {
     word: &'static str,
-    /// The formats of folders that it reads; it writes the last (see `kind`).
+    /// The data directory formats that the node can read. It writes the last one (see `kind`).
     formats: RangeInclusive<u32>,
     about: &'static str,
     fields: fn() -> Vec<Field>,
     config: fn() -> Box<dyn Config>,
-    /// Whether clients go where the members tell them to, and not where they were told by people.
+    /// Whether the node advertises the members' client addresses, which clients then use instead of
+    /// the ones that the user gave them.
     tells_addresses: bool,
 }
 
-/// All of them; the first is the one that the other commands ask.
+/// All node types. The client commands talk to the first.
 const NODES: &[Node] = &[
     Node {
         word: "store",
@@ -116,44 +118,45 @@ const NODES: &[Node] = &[
     Node {
         word: "broker",
         formats: 1..=2,
-        about: "Run one broker, to which Kafka's clients talk",
+        about: "Run one broker that serves Kafka clients",
         fields: broker::Config::fields,
         config: || Box::<broker::Config>::default(),
         tells_addresses: true,
     },
 ];
 
-/// The longest frame that a store's client may send: longer than what the store takes, so that it can say so.
+/// Maximum size of a message from a store client. It exceeds the store's own limit, so that the
+/// store can respond with an error.
 const FRAME: u64 = 64 << 20;
-/// Bytes of unfinished frames that all clients may hold together.
+/// Maximum total bytes of partially received messages, across all clients.
 const UNFINISHED: u64 = 256 << 20;
-/// Bytes of answers that wait for a client to read them, beside one that is longer.
+/// Maximum bytes of responses queued for one client. A single larger response is still sent.
 const WINDOW: u64 = 256 << 10;
 
-/// How a command ended badly.
+/// The exit code and error message of a failed command.
 struct Failure {
     code: u8,
     text: String,
 }
 
 impl Failure {
-    /// What was typed makes no sense.
+    /// Invalid command-line arguments.
     fn usage(text: impl Into<String>) -> Failure {
         Failure { code: 64, text: text.into() }
     }
 
-    /// What a file says makes no sense.
+    /// An invalid config file.
     fn bad_file(text: impl Into<String>) -> Failure {
         Failure { code: 65, text: text.into() }
     }
 
-    /// The operating system would not, or a disk holds what it must not.
+    /// An I/O error, or invalid data on disk.
     fn io(text: impl Into<String>) -> Failure {
         Failure { code: 74, text: text.into() }
     }
 }
 
-/// Reads the arguments and does what they say.
+/// Parses the arguments and runs the command.
 pub fn main() -> ExitCode {
     let matches = match args::command().try_get_matches() {
         Ok(matches) => matches,
@@ -185,7 +188,7 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// A line to stderr, if it can be written; `eprintln!` would panic if not.
+/// Writes a line to stderr and ignores errors, unlike `eprintln!`, which panics.
 fn say(line: impl Display) {
     let _ = writeln!(io::stderr(), "{line}");
 }
@@ -194,13 +197,14 @@ fn clap_says(why: clap::Error) -> Failure {
     Failure::usage(why.to_string())
 }
 
-/// `WAVETANK_LOG` selects the lines.
+/// Sets up logging to stderr, filtered by `WAVETANK_LOG`, or by `default` if that is unset or
+/// empty.
 fn log_to_stderr(default: &str) -> Result<(), Failure> {
     let text = std::env::var("WAVETANK_LOG").unwrap_or_default();
     let chosen = if text.trim().is_empty() { default } else { text.trim() };
     let filter = EnvFilter::try_new(chosen)
         .map_err(|why| Failure::usage(format!("WAVETANK_LOG=`{chosen}`: {why}")))?;
-    // What cannot be written to stderr cannot be complained of there either: that would panic.
+    // Do not report a failed write to stderr on stderr, which would panic.
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
     lines.log_internal_errors(false).init();
     Ok(())

@@ -1,8 +1,8 @@
-//! Runs one node until it is asked to stop or its disk fails, and says when it serves and why it
-//! stopped. The number of device syncs goes with the last line of a stop that was asked for: it is what a
-//! `kill -9` cannot show, because a process that dies leaves the page cache to the kernel.
+//! Runs one node until it is signalled to stop or its disk fails, and logs when it starts serving
+//! and why it stopped. The last line of a graceful shutdown includes the number of fsyncs. A
+//! `kill -9` test cannot reveal a missing fsync, because the page cache survives the process.
 //!
-//! It knows nothing of what a node does, and restarts nothing: that is for the supervisor of the machine.
+//! This module is independent of the node type. Restarts are left to the system's service manager.
 
 use std::future::pending;
 use std::io;
@@ -20,12 +20,12 @@ use tracing::{info, warn};
 use super::file::Order;
 use super::{Config, Failure, kind};
 
-/// How long a node may take to stop, and its last frames to leave.
+/// How long a node may take to stop, and to send its last messages.
 const GRACE: Duration = Duration::from_secs(10);
-/// How often it is looked whether the node listens for clients yet.
+/// How often to check whether the node is listening for clients yet.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// Runs the node.
+/// Runs the node until it stops, and returns the exit code.
 pub fn serve(order: Order) -> Result<ExitCode, Failure> {
     let Order { node, config, members, data } = order;
     let name = format!("n{}", members.me);
@@ -40,12 +40,13 @@ pub fn serve(order: Order) -> Result<ExitCode, Failure> {
         builder = builder.bounds(&me.client_addr, clients);
     }
     let machine = builder.start().map_err(|why| match why.kind() {
-        io::ErrorKind::ResourceBusy => {
-            Failure::io(format!("{name}: another process has the folder {}", folder.display()))
-        }
+        io::ErrorKind::ResourceBusy => Failure::io(format!(
+            "{name}: the data directory {} is in use by another process",
+            folder.display()
+        )),
         _ => failed(why),
     })?;
-    // Only now is the folder there, and nobody else's.
+    // The directory exists and is locked only after the machine has started.
     kind::claim(&folder, node.word, node.formats.clone()).map_err(failed)?;
     info!(target: "wavetank", host = name, "starts as {} in {}", node.word, folder.display());
     let shell = tokio_real::runtime::Builder::new_current_thread().enable_all().build();
@@ -64,7 +65,8 @@ pub fn serve(order: Order) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs the node until it ends, or until it was asked to and did not for too long. Says why it ended.
+/// Runs the node until it exits or its shutdown times out, and handles signals. Returns the reason
+/// for the exit.
 async fn watch(
     machine: &Machine,
     word: &'static str,
@@ -91,12 +93,12 @@ async fn watch(
     loop {
         let signal = tokio_real::select! {
             outcome = &mut ended => {
-                outcome.unwrap_or_else(|_| Err(io::Error::other("the node's task is gone")))?;
-                let why = asked.map(|signal| format!("asked by {signal}"));
-                return Ok(why.unwrap_or_else(|| "it ended by itself".to_string()));
+                outcome.unwrap_or_else(|_| Err(io::Error::other("the node's task ended without a result")))?;
+                let why = asked.map(|signal| format!("received {signal}"));
+                return Ok(why.unwrap_or_else(|| "the node exited without a signal".to_string()));
             }
             () = &mut overdue => {
-                return Err(io::Error::other(format!("it did not stop within {GRACE:?}")));
+                return Err(io::Error::other(format!("the node did not stop within {GRACE:?}")));
             }
             () = &mut listening, if !listens => {
                 listens = true;
@@ -109,12 +111,12 @@ async fn watch(
         if asked.replace(signal).is_some() {
             std::process::exit(130);
         }
-        info!(target: "wavetank", host = host.name(), "{signal}: stops");
+        info!(target: "wavetank", host = host.name(), "{signal}: shutting down");
         machine.stop();
     }
 }
 
-/// The next signal of a kind; none ever of a kind that is not listened for.
+/// Waits for the next signal, or forever if `signals` is `None`.
 async fn next(signals: &mut Option<Signal>) {
     match signals {
         Some(signals) => drop(signals.recv().await),
@@ -122,8 +124,8 @@ async fn next(signals: &mut Option<Signal>) {
     }
 }
 
-/// Whether whoever started this process had it ignore SIGHUP, as `nohup` does: then the end of the
-/// terminal is not to end it. Where the kernel does not tell, it is.
+/// Returns whether the process inherited SIGHUP as ignored, as under `nohup`, so that closing the
+/// terminal must not stop it. Returns false if `/proc` is unavailable.
 fn hangups_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -131,7 +133,7 @@ fn hangups_ignored() -> bool {
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|m| m & 1 == 1)
 }
 
-/// Says so once the node listens for clients, which is the last thing that it does at boot.
+/// Logs the `serves:` line once the node listens for clients, which is the last step of its boot.
 async fn announce(machine: &Machine, members: &Members) {
     let Some(me) = members.get(members.me) else { return };
     while !machine.listens_at(&me.client_addr) {
@@ -149,17 +151,18 @@ async fn announce(machine: &Machine, members: &Members) {
     );
 }
 
-/// A signal asks for the stop, or a panic does; then the time runs.
+/// Completes `SHUTDOWN_TIMEOUT` after a signal or a panic has started the shutdown.
 async fn overdue(host: &Host) {
     host.stopping().await;
     sleep(GRACE).await;
 }
 
-/// A connection is a descriptor, and so is a file: the process takes as many as it may have.
+/// Raises the soft limit on open files to the hard limit, since every connection and file needs an
+/// fd.
 fn raise_descriptors() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(why) = setrlimit(Resource::Nofile, limit) {
-        warn!(target: "wavetank", "the bound on open files stays as it is: {why}");
+        warn!(target: "wavetank", "cannot raise the limit on open files: {why}");
     }
 }

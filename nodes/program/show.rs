@@ -1,9 +1,10 @@
-//! Answers as text and as JSON, and the exit codes that go with them. `get` writes the value and nothing
-//! else, byte for byte, so that it can be piped; `range` writes a line `key, version, value` for each
-//! key, separated by tabs and escaped as Rust's byte strings are. Everything that is no result goes
-//! to stderr. JSON carries bytes as `value` where they are text and as `value_hex` where not.
+//! Prints the results of client commands as text or JSON, and maps them to exit codes. `get` writes
+//! only the raw value, so that it can be piped. `range` writes one line per key with the key,
+//! version and value, separated by tabs and escaped like Rust byte strings. Everything other than
+//! results goes to stderr. In JSON, a value is in `value` if it is UTF-8, and in `value_hex`
+//! otherwise.
 //!
-//! Left out: colours, and any form that only one command would have.
+//! Not supported: colours, and output formats specific to one command.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -19,26 +20,26 @@ use super::{Failure, say};
 
 const MISMATCH: &str = "the key is not at the expected version";
 
-/// Who the node at an address is and what it says of itself, or why it says nothing.
+/// The member id and status of the node at an address, or the reason why it did not respond.
 pub type Told = Result<(u64, Status), String>;
 
-/// What became of a command.
+/// The result of a client command.
 pub enum Answer {
-    /// It is done; a transfer has no version.
+    /// The command was applied. A leadership transfer has no version.
     Done { version: Option<u64> },
     /// A value was found.
     Value { version: u64, value: Bytes },
-    /// Keys were listed; there may be more behind the last one.
+    /// The keys of a range. `more` is set if there are further keys after the last one.
     Items { items: Vec<Item>, more: bool },
-    /// Who belongs to the cluster.
+    /// The cluster's membership.
     Members { members: Membership },
-    /// The key is at another version, so nothing was done.
+    /// A compare-and-set was not applied, because the key is at `version`.
     Mismatch { version: u64 },
-    /// Surely not done.
+    /// The command was definitely not applied.
     NotDone { why: String },
-    /// Nobody knows whether it is done.
+    /// The command may or may not have been applied.
     Unknown { why: String },
-    /// Nobody answered what only asks.
+    /// A read got no response.
     Silence { why: String },
 }
 
@@ -48,9 +49,9 @@ impl From<Outcome> for Answer {
             Outcome::Ok { version } => Answer::Done { version: Some(version).filter(|v| *v > 0) },
             Outcome::Mismatch { version } => Answer::Mismatch { version },
             Outcome::Fail(why) => Answer::NotDone { why: why.to_string() },
-            Outcome::Unknown => {
-                Answer::Unknown { why: "it may have been done, or may still be".to_string() }
-            }
+            Outcome::Unknown => Answer::Unknown {
+                why: "the command may have been applied, or may still be".to_string(),
+            },
         }
     }
 }
@@ -75,7 +76,7 @@ impl From<Listing> for Answer {
 }
 
 impl Answer {
-    /// The word for it, and the exit code.
+    /// Returns the JSON `outcome` keyword and the exit code.
     fn outcome(&self) -> (&'static str, u8) {
         match self {
             Answer::Done { .. } | Answer::Value { .. } => ("done", 0),
@@ -86,7 +87,7 @@ impl Answer {
         }
     }
 
-    /// Why there is no result.
+    /// Returns the reason why the command has no result, if any.
     pub fn why(&self) -> Option<&str> {
         match self {
             Answer::NotDone { why } | Answer::Unknown { why } | Answer::Silence { why } => {
@@ -134,7 +135,7 @@ impl Answer {
     }
 }
 
-/// Prints what became of a command.
+/// Prints a command's result, and returns the exit code.
 pub fn answer(command: &str, answer: &Answer, format: Format) -> Result<ExitCode, Failure> {
     match (format, answer) {
         (Format::Json, _) => out(format!("{}\n", answer.json(command)).as_bytes())?,
@@ -151,7 +152,7 @@ pub fn answer(command: &str, answer: &Answer, format: Format) -> Result<ExitCode
             };
             out(items.iter().map(line).collect::<String>().as_bytes())?;
             if *more {
-                say("there are more keys behind the last one");
+                say("more keys follow the last one shown");
             }
         }
         (Format::Human, Answer::Members { members }) => out(list(members).as_bytes())?,
@@ -165,7 +166,7 @@ pub fn answer(command: &str, answer: &Answer, format: Format) -> Result<ExitCode
     Ok(ExitCode::from(answer.outcome().1))
 }
 
-/// A line for each kind of member that there is.
+/// Formats one line each for the voters, old voters and learners, omitting empty groups.
 fn list(members: &Membership) -> String {
     let Membership { voters, outgoing, learners, .. } = members;
     let kinds = [("voters", voters), ("old voters", outgoing), ("learners", learners)];
@@ -176,8 +177,8 @@ fn list(members: &Membership) -> String {
     kinds.iter().filter(|(_, ids)| !ids.is_empty()).map(line).collect()
 }
 
-/// Prints what each member says of itself. Code 6 if nobody answered. A node that is another than
-/// `file` has at its address is an error, once everything is printed.
+/// Prints the status of each member. The exit code is 6 if none responded. If a node's id differs
+/// from the one that `file` has for its address, returns an error after printing.
 pub fn status(
     members: &Members,
     file: Option<&Path>,
@@ -204,19 +205,21 @@ pub fn status(
     Ok(if nobody { ExitCode::from(6) } else { ExitCode::SUCCESS })
 }
 
-/// Where another node is than the file says.
+/// Returns a message for each address whose node reports a different id than the config file.
 fn others(members: &Members, file: &Path, told: &[Told]) -> Vec<String> {
     let other = |(member, told): (&Member, &Told)| {
         let me = told.as_ref().ok()?.0;
         let file = file.display();
         let id = member.id;
         let addr = &member.client_addr;
-        (me != id).then(|| format!("{addr} says that it is n{me}, but {file} has n{id} there"))
+        (me != id)
+            .then(|| format!("the node at {addr} is n{me}, but {file} lists n{id} at that address"))
     };
     members.all.iter().zip(told).filter_map(other).collect()
 }
 
-/// Who is at an address: whoever says so, or whom the file has there.
+/// Returns the member id at an address: the one that the node reported, or else the one in the
+/// config file.
 fn who(member: &Member, filed: bool, told: &Told) -> Option<u64> {
     told.as_ref().ok().map(|(me, _)| *me).or(filed.then_some(member.id))
 }
@@ -240,7 +243,7 @@ fn object(member: &Member, filed: bool, told: &Told) -> Value {
 }
 
 fn table(members: &Members, filed: bool, told: &[Told]) -> String {
-    let cells = ["member", "clients at", "says", "index", "keys", "hash"].map(String::from);
+    let cells = ["member", "address", "state", "index", "keys", "hash"].map(String::from);
     let mut rows = vec![cells];
     for (member, told) in members.all.iter().zip(told) {
         let id = who(member, filed, told).map_or("?".to_string(), |id| format!("n{id}"));
@@ -249,7 +252,7 @@ fn table(members: &Members, filed: bool, told: &[Told]) -> String {
             Err(_) => [id, addr, "no answer".into(), "-".into(), "-".into(), "-".into()],
             Ok((me, Status { leader, index, hash, keys, .. })) => {
                 let says = match *leader {
-                    0 => "knows no leader".to_string(),
+                    0 => "no leader".to_string(),
                     leader if leader == *me => "leads".to_string(),
                     leader => format!("follows n{leader}"),
                 };
@@ -271,7 +274,7 @@ fn table(members: &Members, filed: bool, told: &[Told]) -> String {
     rows.iter().map(line).collect()
 }
 
-/// Text as `name`, other bytes as `name_hex`.
+/// Sets the field `name` if `bytes` is UTF-8, and `name_hex` otherwise.
 fn put_bytes(object: &mut Value, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => object[name] = text.into(),
@@ -294,28 +297,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_says_who_leads_and_who_is_away() {
+    fn status_table_shows_leader_and_unreachable_members() {
         let member = |id: u64| Member::new(id, "h:1", format!("h:{id}000").as_str());
         let members = Members { me: 0, all: (1..=3).map(member).collect() };
         let leads = Status { leader: 1, index: 12, hash: 255, keys: 3 };
         let lost = Status { leader: 0, index: 9, ..leads };
         let told = [Ok((3, Status { leader: 3, ..leads })), Err("away".into()), Ok((1, lost))];
         let expected = "\
-member  clients at  says             index  keys  hash
-n3      h:1000      leads               12     3  00000000000000ff
-?       h:2000      no answer            -     -  -
-n1      h:3000      knows no leader      9     3  00000000000000ff
+member  address  state      index  keys  hash
+n3      h:1000   leads         12     3  00000000000000ff
+?       h:2000   no answer      -     -  -
+n1      h:3000   no leader      9     3  00000000000000ff
 ";
         assert_eq!(table(&members, false, &told), expected);
         assert!(table(&members, true, &told).contains("n2      h:2000"));
         assert_eq!(object(&members.all[1], false, &told[1])["why"], "away");
         let others = others(&members, Path::new("x.toml"), &told);
-        assert_eq!(others[0], "h:1000 says that it is n3, but x.toml has n1 there");
+        assert_eq!(others[0], "the node at h:1000 is n3, but x.toml lists n1 at that address");
         assert_eq!(others.len(), 2);
     }
 
     #[test]
-    fn json_carries_any_value() {
+    fn json_encodes_every_result_and_binary_values() {
         let text = Answer::Value { version: 3, value: Bytes::from_static(b"hello") };
         assert_eq!(text.json("get")["value"], "hello");
         let bytes = Answer::Value { version: 3, value: Bytes::from_static(&[0xff, 0]) };

@@ -1,6 +1,6 @@
-//! What a node does about its disk when it boots: a torn tail is cut and told, damage of what was once
-//! durable is refused by name and place, an empty folder is filled again by the others, and one that
-//! was made by another kind of node is left as it is.
+//! Tests of a node's recovery at boot. A torn tail is truncated and logged. Corruption of durable
+//! data is rejected with the file and offset. An empty data directory is refilled from the other
+//! nodes, and one created by another node type is left untouched.
 
 use std::fs;
 use std::net::TcpListener;
@@ -17,12 +17,13 @@ fn segments(cluster: &Cluster, id: u64) -> Vec<PathBuf> {
     paths
 }
 
-/// The name of a segment as messages have it.
+/// Returns a segment's name as it appears in error messages.
 fn name(path: &std::path::Path) -> String {
     format!("wal/{}", path.file_name().unwrap().to_string_lossy())
 }
 
-/// Flips one bit in the middle of a byte of a stopped node's log, and expects the node to refuse it.
+/// Flips one bit at offset `at` of a stopped node's log segment, and asserts that the node refuses
+/// to start.
 fn refuses(cluster: &mut Cluster, id: u64, path: &PathBuf, at: usize) {
     let good = fs::read(path).unwrap();
     let mut bad = good.clone();
@@ -41,7 +42,7 @@ fn refuses(cluster: &mut Cluster, id: u64, path: &PathBuf, at: usize) {
 }
 
 #[test]
-fn a_torn_tail_is_cut_and_damage_is_refused() {
+fn torn_tail_is_truncated_and_corruption_is_rejected() {
     let settings = "snapshot_every = 300\nsnapshot_phase = \"equal\"\nkeep_entries = 50\n\
                     wal_segment = \"32KiB\"\n";
     let mut cluster = Cluster::start("disks", 44, settings);
@@ -49,7 +50,7 @@ fn a_torn_tail_is_cut_and_damage_is_refused() {
     cluster.put_all(&mut client, 0..700);
     cluster.stop_all();
 
-    // What a power loss may leave behind the last synced byte: bytes that are no record, or half of one.
+    // A power loss may leave garbage or a partial record after the last fsynced byte.
     let last = segments(&cluster, 1).pop().unwrap();
     let mut bytes = fs::read(&last).unwrap();
     bytes.extend((0..100u8).map(|i| i.wrapping_mul(37)));
@@ -64,10 +65,10 @@ fn a_torn_tail_is_cut_and_damage_is_refused() {
     for id in 1..=2 {
         let log = cluster.log(id);
         let cut = log.lines().find(|line| line.contains("torn bytes of wal/"));
-        println!("{}", cut.unwrap_or_else(|| panic!("n{id} does not say what it cut")));
+        println!("{}", cut.unwrap_or_else(|| panic!("n{id} did not log the truncation")));
     }
 
-    // The damage of what was durable: in an older segment, and early in the last one.
+    // Corrupt durable data: in an older segment, and early in the last one.
     cluster.agreed();
     assert_eq!(cluster.stop(3).code(), Some(0));
     let all = segments(&cluster, 3);
@@ -83,8 +84,8 @@ fn a_torn_tail_is_cut_and_damage_is_refused() {
     cluster.boot(3);
     cluster.agreed();
 
-    // An empty folder is filled by a snapshot and the log behind it, under the leader that counts on what
-    // was in it, and nobody has to write for that.
+    // A wiped data directory is refilled from a snapshot and the log after it. This needs no new
+    // writes, even under the same leader, which assumes that the node still has its entries.
     cluster.kill(3);
     fs::remove_dir_all(cluster.folder(3)).unwrap();
     let before = cluster.log(3).len();
@@ -100,22 +101,22 @@ fn a_torn_tail_is_cut_and_damage_is_refused() {
 }
 
 #[test]
-fn a_folder_serves_only_what_it_was_made_with() {
+fn data_directory_rejects_another_node_type_or_member_list() {
     let mut cluster = Cluster::start("owners", 47, "");
     cluster.stop_all();
     let member = &cluster.members.all[0];
     let data = cluster.folder(1).display().to_string();
     let addrs = [&member.peer_addr.0, &member.client_addr.0];
-    // A node that did begin would end over its ports, and the test with it.
+    // Occupy the ports, so that a node that wrongly starts exits instead of hanging the test.
     let taken = addrs.map(|addr| TcpListener::bind(addr).unwrap());
     let refuses = |word: &str, why: &str| {
         let whom = ["--peers", addrs[0], "--clients", addrs[1]];
         let output = real(&[&[word, "--me", "1", "--data", &data][..], &whom].concat());
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(74), "{said}");
-        assert!(said.contains(why) && said.contains(&data), "{said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(74), "{stderr}");
+        assert!(stderr.contains(why) && stderr.contains(&data), "{stderr}");
     };
-    refuses("broker", "this folder belongs to a store, and this is a broker");
+    refuses("broker", "this directory belongs to a store, but this node is a broker");
     refuses("store", "made by n1 with another list of members");
     drop(taken);
     (1..=3).for_each(|id| cluster.boot(id));

@@ -1,8 +1,8 @@
-//! The real program as five processes of which three vote: two are added under load and two others
-//! removed, the leader among them, and nothing that was acknowledged is lost. Who was removed can be
-//! stopped, and the others go on.
+//! Membership changes among five real processes, three of which start as voters. Under load, two
+//! are added and two are removed, including the leader, and no acknowledged write is lost. The
+//! cluster keeps working after the removed nodes are killed.
 //!
-//! `cargo real-test`.
+//! Run with `cargo real-test`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,8 @@ use store::client::{Client, Outcome};
 use crate::cluster::{Cluster, real, value};
 use crate::process::{PATIENCE, until};
 
-/// Puts under keys of its own, each until it is acknowledged, until told to stop; how many.
+/// Writes distinct keys until `stop` is set, and asserts that every put is acknowledged. Returns
+/// the client id and the number of puts.
 async fn load(mut client: Client, over: Arc<AtomicBool>) -> (u64, u64) {
     let id = client.id();
     let mut op = 0;
@@ -25,7 +26,7 @@ async fn load(mut client: Client, over: Arc<AtomicBool>) -> (u64, u64) {
     (id, op)
 }
 
-/// Asks about members, or for a change of them, which must be done.
+/// Runs a `members` subcommand, asserts that it succeeds, and returns its stdout.
 fn members(cluster: &Cluster, words: &[&str]) -> String {
     let config = cluster.config();
     let asks = [&["members"], words, &["--config", &config, "--within", "30s"]].concat();
@@ -37,7 +38,7 @@ fn members(cluster: &Cluster, words: &[&str]) -> String {
 }
 
 #[test]
-fn members_come_and_go_under_load() {
+fn members_are_added_and_removed_under_load() {
     let settings = "voters = 3\nsnapshot_every = 100\nkeep_entries = 20\nwal_segment = \"64KiB\"\n";
     let mut cluster = Cluster::start_of(5, "members", 50, settings);
     assert_eq!(members(&cluster, &["show"]), "voters      n1 n2 n3\n");
@@ -47,7 +48,7 @@ fn members_come_and_go_under_load() {
     let index = |cluster: &Cluster| {
         cluster.statuses().iter().flatten().map(|s| s.index).max().unwrap_or_default()
     };
-    // So that a new member needs a snapshot.
+    // Write enough that a new member needs a snapshot.
     until("writes", || (index(&cluster) > 300).then_some(()));
     assert!(members(&cluster, &["add", "4", "--learner"]).starts_with("done"));
     assert_eq!(members(&cluster, &["show"]), "voters      n1 n2 n3\nlearners    n4\n");
@@ -62,12 +63,10 @@ fn members_come_and_go_under_load() {
     cluster.kill(leader);
     cluster.kill(other);
     let before = index(&cluster);
-    until("writes without those who were removed", || {
-        (index(&cluster) > before + 100).then_some(())
-    });
+    until("writes without the removed members", || (index(&cluster) > before + 100).then_some(()));
     over.store(true, Ordering::Relaxed);
     let all: Vec<_> = clients.into_iter().map(|c| cluster.runtime.block_on(c).unwrap()).collect();
-    // One of those who stay may go: two of three are a majority.
+    // One remaining member may fail, since two of three are a majority.
     cluster.kill(stay[0]);
     for (id, ops) in &all {
         assert!(*ops > 0);

@@ -1,6 +1,7 @@
-//! Folders that released versions wrote (`formats/`), opened by today's program: a client finds
-//! what a client of theirs found, after a first start and after a second one. A folder of a format
-//! that is still to come is refused by name, and left as it is.
+//! Opens data directories written by released versions (`formats/`) with the current program. A
+//! client must read the same data as it did from the old version, after the first start and after a
+//! restart. A directory in a future format is rejected with an error that names the format, and is
+//! left untouched.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,7 +18,8 @@ use tokio_real::runtime::Runtime;
 
 use crate::process::{Folder, PATIENCE, Process, address, alone, program, until};
 
-/// The folders of a kind of node, one for each format, each with what was read there.
+/// Returns a node type's fixture directory for each format, with the output that a client read from
+/// it.
 fn released(kind: &str) -> Vec<(PathBuf, String)> {
     let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats");
     let formats = (1..).map(|format| all.join(format!("{kind}_{format}")));
@@ -28,7 +30,7 @@ fn released(kind: &str) -> Vec<(PathBuf, String)> {
     formats.take_while(|folder| folder.exists()).map(found).collect()
 }
 
-/// All files below a folder.
+/// Returns the contents of all files under a directory, by relative path.
 fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     let mut folders = vec![folder.to_path_buf()];
@@ -47,7 +49,7 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     all
 }
 
-/// A node of one member on a copy of a folder.
+/// A single-member node that runs on a copy of a fixture directory.
 struct Node {
     kind: &'static str,
     addrs: [String; 2],
@@ -81,7 +83,7 @@ impl Node {
     fn start(&mut self) {
         let log = File::create(self.dir.log_file("n1")).unwrap();
         self.running = Some(Process::start(self.node().stderr(log)));
-        until("it serves", || self.dir.log("n1").contains("serves:").then_some(()));
+        until("the node to start serving", || self.dir.log("n1").contains("serves:").then_some(()));
     }
 
     fn stop(&mut self) {
@@ -89,7 +91,7 @@ impl Node {
         assert_eq!(status.code(), Some(0), "{}", self.dir.log("n1"));
     }
 
-    /// What a client of the store is told.
+    /// Runs a store client command, asserts that it succeeds, and returns its stdout.
     fn ask(&self, words: &[&str]) -> String {
         let asked = [words, &["--clients", &self.addrs[1], "--within", "60s"]].concat();
         let Output { status, stdout, stderr } = program(&asked).output().unwrap();
@@ -101,7 +103,7 @@ impl Node {
 }
 
 #[test]
-fn released_stores_open_whole() {
+fn released_store_formats_open_without_data_loss() {
     let _alone = alone();
     for (number, (folder, said)) in (1..).zip(released("store")) {
         let mut node = Node::copy("store", &folder, &format!("format-{number}"));
@@ -111,14 +113,14 @@ fn released_stores_open_whole() {
         node.stop();
         node.start();
         let now = node.ask(&["range"]);
-        let new = now.strip_prefix(&said).expect("what was there, and what came");
+        let new = now.strip_prefix(&said).expect("the old keys, followed by the new one");
         assert!(new.starts_with("~new\t") && new.lines().count() == 1, "{new}");
         node.stop();
-        println!("{}: {} keys, as they were", folder.display(), said.lines().count());
+        println!("{}: {} keys, unchanged", folder.display(), said.lines().count());
     }
 }
 
-/// A client of a broker, for as long as it has something to ask.
+/// Runs `query` with a temporary client of the broker.
 fn client<T>(node: &Node, ask: impl AsyncFnOnce(&Cluster, &Consumer) -> T) -> T {
     let [peer, client] = node.addrs.clone().map(Addr);
     let members = Members { me: 0, all: vec![Member::new(1, peer, client)] };
@@ -133,7 +135,7 @@ fn client<T>(node: &Node, ask: impl AsyncFnOnce(&Cluster, &Consumer) -> T) -> T 
     answer
 }
 
-/// All records of a topic, a line for each: partition, offset, value.
+/// Returns all records of a topic, one per line: partition, offset, value.
 async fn lines(cluster: &Cluster, consumer: &Consumer, topic: &str) -> String {
     let lines = Mutex::new(String::new());
     for partition in 0..cluster.topic(topic).await {
@@ -149,7 +151,7 @@ async fn lines(cluster: &Cluster, consumer: &Consumer, topic: &str) -> String {
     lines.into_inner().unwrap()
 }
 
-/// All records of a broker. And an id for a producer.
+/// Returns all records of the topic `records`, and a new producer id.
 fn records(node: &Node) -> (String, i64) {
     client(node, async |cluster, consumer| {
         let lines = lines(cluster, consumer, "records").await;
@@ -157,7 +159,7 @@ fn records(node: &Node) -> (String, i64) {
     })
 }
 
-/// The records of the topic that was deleted once, and how far a group has come there.
+/// Returns the records of the recreated topic `again`, and the group's committed offset in it.
 fn again(node: &Node) -> (String, Option<i64>) {
     client(node, async |cluster, consumer| {
         let lines = lines(cluster, consumer, "again").await;
@@ -168,36 +170,36 @@ fn again(node: &Node) -> (String, Option<i64>) {
 }
 
 #[test]
-fn released_brokers_open_whole() {
+fn released_broker_formats_open_without_data_loss() {
     let _alone = alone();
     for (number, (folder, said)) in (1..).zip(released("broker")) {
         let mut node = Node::copy("broker", &folder, &format!("format-{number}"));
         let before = files(&folder);
-        // The last producer of those that `formats/write` had.
+        // The last producer id that `formats/write` used.
         let mut latest = 4000;
         for _ in 0..2 {
             node.start();
             let (records, producer) = records(&node);
             assert_eq!(records, said);
-            assert!(producer > latest, "an id is given once");
+            assert!(producer > latest, "a producer id is never reused");
             latest = producer;
             node.stop();
             let after = files(&node.folder());
             for (name, bytes) in before.iter().filter(|(name, _)| name.starts_with("log")) {
                 let kept = after.get(name).is_some_and(|now| now.starts_with(bytes));
-                assert!(kept, "{} is not what it was", name.display());
+                assert!(kept, "{} was modified", name.display());
             }
         }
-        println!("{}: {} records, as they were", folder.display(), said.lines().count());
+        println!("{}: {} records, unchanged", folder.display(), said.lines().count());
     }
 }
 
-/// What the first format could not say: see the end of `formats/write`.
+/// Covers the state that format 1 could not represent: see the end of `formats/write`.
 #[test]
-fn a_log_that_begins_later_and_a_group_are_there_again() {
+fn log_start_offset_and_committed_offsets_are_restored() {
     let _alone = alone();
     let (folder, _) = released("broker").swap_remove(1);
-    // Beside another test's broker.
+    // Use different addresses than the other broker test.
     let addrs = [7001, 8001].map(|port| address(60, port));
     let mut node = Node { addrs, ..Node::copy("broker", &folder, "format-2-more") };
     for _ in 0..2 {
@@ -210,7 +212,7 @@ fn a_log_that_begins_later_and_a_group_are_there_again() {
 }
 
 #[test]
-fn a_format_that_is_to_come_is_refused_by_name() {
+fn future_format_is_rejected_and_left_untouched() {
     let _alone = alone();
     for kind in ["store", "broker"] {
         let (folder, _) = released(kind).pop().expect("a format");
@@ -221,12 +223,12 @@ fn a_format_that_is_to_come_is_refused_by_name() {
         let said = String::from_utf8_lossy(&stderr);
         let read = if kind == "store" { "format 1" } else { "formats 1 to 2" };
         let sentence = format!(
-            "wavetank-node: n1 in {}: this folder was written by a {kind} of format 1000, and this \
-             version reads {read}: run the version that wrote it\n",
+            "wavetank-node: n1 in {}: this directory was written by a {kind} in format 1000, but \
+             this version only reads {read}; run the version that wrote it\n",
             node.folder().display()
         );
         assert_eq!((status.code(), &*said), (Some(74), &*sentence));
-        assert_eq!(files(&node.folder()), before, "nothing is touched");
+        assert_eq!(files(&node.folder()), before, "no file is modified");
         print!("{said}");
     }
 }

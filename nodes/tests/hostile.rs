@@ -1,12 +1,13 @@
-//! Frames that mean harm, each over a connection of its own to a broker that runs as a process: lengths that
-//! are not there, counts that nobody sent, bombs, frames that never end, readers that never read.
+//! Sends malicious messages to a real broker process, each on a separate connection: false lengths
+//! and counts, decompression bombs, messages that never end, and clients that never read.
 //!
-//! Asserted of each: it is refused, by an error in a whole answer or by the end of the connection, in time,
-//! and the process never holds more than [`ROOM_KB`] beside what it held before. A flood of good records is
-//! taken, and held back at [`FLOOD_KB`]. Afterwards the broker takes and gives a record as before, its memory
-//! has come back, and it stops when it is asked to. `--nocapture` prints answer, time and memory of each.
+//! Each must be rejected promptly, by an error response or by closing the connection, and the
+//! process must not grow by more than [`MAX_GROWTH_KB`]. A flood of valid records is accepted, with
+//! backpressure that limits the growth to [`MAX_FLOOD_GROWTH_KB`]. Afterwards, the broker must
+//! still produce and fetch a record, release the memory, and shut down gracefully. `--nocapture`
+//! prints the response, time and memory of each case.
 //!
-//! Left out: processor time, and what a crowd of clients that keep to the protocol may cost.
+//! Not tested: CPU time, and the cost of many well-behaved clients.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -19,15 +20,16 @@ use rustix::process::Signal;
 
 use crate::process::{Folder, PATIENCE, Process, address, alone, memory, program, until};
 
-/// How long an answer may take.
+/// How long a response may take.
 const PROMPT: Duration = Duration::from_secs(5);
-/// How long the machine waits for the rest of a frame, with some room.
+/// How long the host waits for the rest of a message, plus a margin.
 const SLOW: Duration = Duration::from_secs(35);
-/// What one hostile frame may cost at its worst: the frame twice (as it came, as it was copied to be read),
-/// and the 16 MiB that a codec may need at once.
+/// The most memory that one malicious message may cost: two copies of it (as received, and as
+/// copied for parsing), and the 16 MiB that a codec may need.
 const ROOM_KB: u64 = 24 << 10;
-/// And a flood of 600 MB of records: two commits of 5 MB that wait, one that is written, 8 MiB kept for
-/// readers, and for each connection a frame that is read beside one that is held back, about 32 MB.
+/// The most memory that a flood of 600 MB of records may cost. About 32 MB is expected: two waiting
+/// commits of 5 MB and one being written, 8 MiB cached for readers, and per connection one message
+/// being read and one held back.
 const FLOOD_KB: u64 = 48 << 10;
 
 const PRODUCE: i16 = 0;
@@ -36,7 +38,7 @@ const LIST_OFFSETS: i16 = 2;
 const METADATA: i16 = 3;
 const API_VERSIONS: i16 = 18;
 
-/// One broker, a process with its files, which ends with the test.
+/// A broker process and its files, both removed when the test ends.
 struct Broker {
     process: Process,
     dir: Folder,
@@ -51,10 +53,12 @@ impl Broker {
         node.args(["--peers", &address(46, 9192)]).arg("--data").arg(dir.join("n1"));
         node.args(["--set", "num_partitions=1", "max_connections=400", "wal_profile=low"]);
         node.env("WAVETANK_LOG", "wavetank=debug,warn");
-        // With an arena for each thread, glibc's allocator keeps up to as much again.
+        // With one arena per thread, glibc's allocator retains up to twice as much memory.
         node.env("MALLOC_ARENA_MAX", "1").stderr(File::create(dir.log_file("n1")).unwrap());
         let broker = Broker { process: Process::start(&mut node), dir, addr };
-        until("the broker serves", || broker.dir.log("n1").contains("serves:").then_some(()));
+        until("the broker to start serving", || {
+            broker.dir.log("n1").contains("serves:").then_some(())
+        });
         broker
     }
 
@@ -69,7 +73,7 @@ impl Broker {
         memory(self.process.id(), line)
     }
 
-    /// From here on the peak is counted anew.
+    /// Resets the process's peak RSS (`VmHWM`).
     fn forget_peak(&self) {
         std::fs::write(format!("/proc/{}/clear_refs", self.process.id()), "5").unwrap();
     }
@@ -79,18 +83,19 @@ fn frame(body: &[u8]) -> Vec<u8> {
     [&(body.len() as i32).to_be_bytes()[..], body].concat()
 }
 
-/// A request with a header of version 1: correlation 7, client `x`.
+/// Builds a request with a version 1 header, correlation id 7 and client id `x`.
 fn request(api: i16, version: i16, body: &[u8]) -> Vec<u8> {
     let head = [api.to_be_bytes(), version.to_be_bytes()].concat();
     frame(&[&head[..], &7i32.to_be_bytes(), &[0, 1], b"x", body].concat())
 }
 
-/// Metadata of the topic `t`, version 1.
+/// Builds a Metadata v1 request for the topic `t`.
 fn metadata() -> Vec<u8> {
     request(METADATA, 1, &[&1i32.to_be_bytes()[..], &[0, 1], b"t"].concat())
 }
 
-/// Produce version 3 to partition 0 of `t`; `said` is the length before the records.
+/// Builds a Produce v3 request for partition 0 of `t`, with `declared_len` as the length of the
+/// records.
 fn produce_saying(acks: i16, said: i32, records: &[u8]) -> Vec<u8> {
     let none = (-1i16).to_be_bytes();
     let one = 1i32.to_be_bytes();
@@ -104,7 +109,7 @@ fn produce(records: &[u8]) -> Vec<u8> {
     produce_saying(1, records.len() as i32, records)
 }
 
-/// Fetch version 4 of partition 0 of `t` from its start.
+/// Builds a Fetch v4 request for partition 0 of `t`, from offset 0.
 fn fetch(wait: i32, least: i32, most: i32) -> Vec<u8> {
     let numbers = |all: &[i32]| all.iter().flat_map(|n| n.to_be_bytes()).collect::<Vec<u8>>();
     let limits = [numbers(&[-1, wait, least, most]), vec![0], numbers(&[1])].concat();
@@ -112,7 +117,8 @@ fn fetch(wait: i32, least: i32, most: i32) -> Vec<u8> {
     request(FETCH, 4, &[&limits[..], &[0, 1], b"t", &part].concat())
 }
 
-/// ListOffsets version 1: from when on is there something in partition 0 of `t`, asked so many times?
+/// Builds a ListOffsets v1 request that repeats a timestamp lookup in partition 0 of `t`, `times`
+/// times.
 fn asks_for_time(times: i32) -> Vec<u8> {
     let part = [&0i32.to_be_bytes()[..], &(1i64 << 62).to_be_bytes()].concat();
     let head = [&(-1i32).to_be_bytes()[..], &1i32.to_be_bytes(), &[0, 1], b"t"].concat();
@@ -123,7 +129,7 @@ fn asks_for_time(times: i32) -> Vec<u8> {
     )
 }
 
-/// A batch whose checksum is right, whatever else is wrong with it.
+/// Builds a record batch with a valid CRC, however invalid its contents are.
 fn batch(codec: i16, count: i32, records: &[u8]) -> Vec<u8> {
     let mut summed = codec.to_be_bytes().to_vec();
     summed.extend((count.wrapping_sub(1)).to_be_bytes());
@@ -139,10 +145,10 @@ fn batch(codec: i16, count: i32, records: &[u8]) -> Vec<u8> {
     batch
 }
 
-/// A record without key and headers, with the value `v`.
+/// A record with the value `v`, and no key or headers.
 const RECORD: [u8; 8] = [14, 0, 0, 0, 1, 2, b'v', 0];
 
-/// These bytes, and 256 MiB of zeros behind them.
+/// Compresses `head` followed by 256 MiB of zeros.
 fn gzip_bomb(head: &[u8]) -> Vec<u8> {
     let mut bomb = GzEncoder::new(Vec::new(), Compression::default());
     bomb.write_all(head).unwrap();
@@ -150,28 +156,29 @@ fn gzip_bomb(head: &[u8]) -> Vec<u8> {
     bomb.finish().unwrap()
 }
 
-/// How a record without key begins whose value has almost 256 MiB.
+/// The start of a record with no key and a value of almost 256 MiB.
 const LONG_RECORD: [u8; 14] =
     [0x80, 0x80, 0x80, 0x80, 0x02, 0, 0, 0, 1, 0xe0, 0xff, 0xff, 0xff, 0x01];
 
-/// A frame of zstd whose header asks for a window of 2^31 bytes; its one block repeats a byte.
+/// Builds a zstd frame whose header requests a window of 2^31 bytes. Its only block repeats one
+/// byte.
 fn zstd_window() -> Vec<u8> {
     let size = 100_000u32 << 3 | 0b011;
     [&[0x28, 0xb5, 0x2f, 0xfd, 0, 21 << 3][..], &size.to_le_bytes()[..3], &[0]].concat()
 }
 
-/// What came back.
+/// How the broker reacted to a request.
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
-    /// The connection ended.
+    /// The broker closed the connection.
     Closed,
-    /// A whole answer; with an error if there is one where the request's answers have it.
+    /// A complete response, with its error code, if any.
     Whole(Option<i16>),
-    /// Nothing, in time.
+    /// No response before the timeout.
     Silence,
 }
 
-/// Reads one frame.
+/// Reads one response, and returns its body after the correlation id.
 fn answer(raw: &mut TcpStream) -> Result<Vec<u8>, Answer> {
     let ended = |why: std::io::Error| match why.kind() {
         ErrorKind::WouldBlock | ErrorKind::TimedOut => Answer::Silence,
@@ -185,19 +192,21 @@ fn answer(raw: &mut TcpStream) -> Result<Vec<u8>, Answer> {
     Ok(body.split_off(4))
 }
 
-/// Where an answer has its error: behind so many bytes.
+/// Returns the error code at offset `at` of a response body.
 fn error_at(body: &[u8], at: usize) -> Option<i16> {
     body.get(at..)?.first_chunk().map(|two| i16::from_be_bytes(*two))
 }
 
-/// In an answer to produce: count, name, count, partition.
+/// The offset of the error code in a Produce response: after topic count, name, partition count and
+/// partition.
 const OF_PRODUCE: usize = 4 + 3 + 4 + 4;
 
-/// In an answer about offsets, where the second time that a partition is named has its error: count, name,
-/// count, all of the first, partition.
+/// The offset of the second entry's error code in a ListOffsets response: after topic count, name,
+/// partition count, the whole first entry, and partition.
 const OF_SECOND_OFFSET: usize = 4 + 3 + 4 + 22 + 4;
 
-/// A hostile frame: what it is, its bytes, and where an answer would have its error.
+/// A malicious message: its description, its bytes, and the offset of the error code in its
+/// response.
 type Row = (&'static str, Vec<u8>, usize);
 
 fn rows() -> Vec<Row> {
@@ -215,15 +224,19 @@ fn rows() -> Vec<Row> {
     vec![
         ("a length of -1", (-1i32).to_be_bytes().to_vec(), 0),
         ("a length of 2^31-1", i32::MAX.to_be_bytes().to_vec(), 0),
-        ("a frame of no bytes", frame(&[]), 0),
+        ("an empty frame", frame(&[]), 0),
         ("an array of 2^31-1 topics", many(i32::MAX), usize::MAX),
         ("an array of -2 topics", many(-2), usize::MAX),
         ("2^32-1 tagged fields", tags, usize::MAX),
-        ("records of 2^31-1 bytes, not there", produce_saying(1, i32::MAX, &good), OF_PRODUCE),
-        ("a batch that is cut", produce(&cut), OF_PRODUCE),
+        (
+            "a declared records length of 2^31-1 bytes",
+            produce_saying(1, i32::MAX, &good),
+            OF_PRODUCE,
+        ),
+        ("a truncated batch", produce(&cut), OF_PRODUCE),
         ("a batch with a wrong checksum", produce(&wrong), OF_PRODUCE),
         (
-            "a batch of 2^31-1 records, of which 1 is there",
+            "a batch that declares 2^31-1 records but has 1",
             produce(&batch(0, i32::MAX, &RECORD)),
             OF_PRODUCE,
         ),
@@ -235,20 +248,20 @@ fn rows() -> Vec<Row> {
             OF_PRODUCE,
         ),
         ("a zstd window of 2 GiB", produce(&batch(4, 1, &zstd_window())), OF_PRODUCE),
-        ("a time in 30,000 times one partition", asks_for_time(30_000), OF_SECOND_OFFSET),
+        ("30,000 timestamp lookups in one partition", asks_for_time(30_000), OF_SECOND_OFFSET),
         ("ApiVersions of version 99", request(API_VERSIONS, 99, &[]), 0),
-        ("a request of kind 32767", request(i16::MAX, 0, &[]), 0),
+        ("a request with API key 32767", request(i16::MAX, 0, &[]), 0),
     ]
 }
 
-/// A line of the table.
+/// Prints one row of the results table. Returns the peak memory growth in kB.
 fn tell(broker: &Broker, what: &str, answer: &Answer, begin: Instant, before: u64) -> u64 {
     let grown = broker.memory("VmHWM").saturating_sub(before);
     let answer = match answer {
         Answer::Closed => "closed".to_string(),
         Answer::Whole(Some(code)) => format!("error {code}"),
-        Answer::Whole(None) => "answered".to_string(),
-        Answer::Silence => "nothing".to_string(),
+        Answer::Whole(None) => "response".to_string(),
+        Answer::Silence => "timeout".to_string(),
     };
     let time = begin.elapsed();
     let after = broker.memory("VmRSS") as i64 - before as i64;
@@ -256,7 +269,7 @@ fn tell(broker: &Broker, what: &str, answer: &Answer, begin: Instant, before: u6
     grown
 }
 
-/// Runs `work` and prints what it came to; its peak of memory is bounded.
+/// Runs `work`, prints its result, and asserts that memory grows by at most `MAX_GROWTH_KB`.
 fn measured(broker: &Broker, what: &str, work: impl FnOnce() -> Answer) -> Answer {
     measured_within(ROOM_KB, broker, what, work)
 }
@@ -276,10 +289,10 @@ fn measured_within(
     answer
 }
 
-/// Sends a frame and reads what comes back.
+/// Sends one message on a new connection, and reads the response.
 fn one(broker: &Broker, bytes: &[u8], error: usize) -> Answer {
     let mut raw = broker.connect();
-    // A connection that is closed over the first bytes does not take the rest.
+    // Ignore write errors: the broker may close the connection after the first bytes.
     let _ = raw.write_all(bytes);
     match answer(&mut raw) {
         Ok(body) => Answer::Whole(error_at(&body, error).filter(|code| *code != 0)),
@@ -287,7 +300,7 @@ fn one(broker: &Broker, bytes: &[u8], error: usize) -> Answer {
     }
 }
 
-/// Many requests whose answers nobody reads, for as long as the broker takes them.
+/// Sends requests without reading the responses, for as long as the broker accepts them.
 fn never_reads(broker: &Broker) -> Answer {
     let mut raw = broker.connect();
     let requests = fetch(0, 0, i32::MAX).repeat(1000);
@@ -302,8 +315,8 @@ fn never_reads(broker: &Broker) -> Answer {
     Answer::Whole(None)
 }
 
-/// More records than a disk takes in the time, from four who want no acknowledgement. Each then asks for
-/// something, so that all of it has been read.
+/// Produces records faster than the disk can write them, from four clients with `acks=0`. Each then
+/// sends a Metadata request, whose response shows that the broker has read everything.
 fn flood(broker: &Broker) -> Answer {
     let record =
         [&[0x90, 0x89, 0x7a, 0, 0, 0, 1, 0x80, 0x89, 0x7a][..], &[b'v'; 1_000_000], &[0]].concat();
@@ -324,13 +337,13 @@ fn flood(broker: &Broker) -> Answer {
     })
 }
 
-/// So many connections that say nothing, of which a broker keeps no more than it may.
+/// Opens `count` idle connections. Returns `Closed` if the broker closes at least half of them.
 fn crowd(broker: &Broker, count: usize) -> Answer {
     let mut all: Vec<TcpStream> = (0..count).map(|_| broker.connect()).collect();
     let mut closed = 0;
     for raw in &mut all {
         raw.set_nonblocking(true).unwrap();
-        // Who has to go is reset.
+        // An evicted connection is reset.
         closed += usize::from(match raw.read(&mut [0; 1]) {
             Ok(read) => read == 0,
             Err(why) => why.kind() != ErrorKind::WouldBlock,
@@ -339,9 +352,9 @@ fn crowd(broker: &Broker, count: usize) -> Answer {
     if closed >= count / 2 { Answer::Closed } else { Answer::Silence }
 }
 
-/// A record goes in and comes back.
+/// Asserts that a record can be produced and fetched.
 fn serves(broker: &Broker) {
-    until("the topic has a leader", || {
+    until("the topic to have a leader", || {
         let mut raw = broker.connect();
         raw.write_all(&metadata()).unwrap();
         answer(&mut raw).unwrap();
@@ -355,12 +368,14 @@ fn serves(broker: &Broker) {
     assert!(told.windows(RECORD.len()).any(|some| some == RECORD), "{told:?}");
 }
 
-/// Frames that never end: half of one, and a byte now and then. They take their time beside the others.
+/// Starts slow attacks, which trickle single bytes of a message that never completes. They run
+/// concurrently with the other cases.
 fn slow(broker: &Broker) -> Vec<std::thread::JoinHandle<(&'static str, Answer, Duration)>> {
     let attack = |what: &'static str, at_once: usize, pause: Duration| {
         let mut raw = broker.connect();
         let bytes = produce(&vec![0; 1_000_000]);
-        // One who has spoken does not have to go when there is a crowd.
+        // Send a complete request first, so that this connection is not evicted in favour of the
+        // idle ones.
         raw.write_all(&metadata()).unwrap();
         answer(&mut raw).unwrap();
         std::thread::spawn(move || {
@@ -379,44 +394,50 @@ fn slow(broker: &Broker) -> Vec<std::thread::JoinHandle<(&'static str, Answer, D
         })
     };
     vec![
-        attack("half a frame, and then a byte each ten seconds", 500_000, Duration::from_secs(10)),
-        attack("a byte each 100 ms", 1, Duration::from_millis(100)),
+        attack("half a frame, then one byte every 10 s", 500_000, Duration::from_secs(10)),
+        attack("one byte every 100 ms", 1, Duration::from_millis(100)),
     ]
 }
 
 #[test]
-fn harm_is_refused_and_costs_little() {
+fn malicious_messages_are_rejected_with_bounded_memory() {
     let _alone = alone();
     let broker = Broker::start();
     serves(&broker);
     let calm = broker.memory("VmRSS");
     let slow = slow(&broker);
-    println!("\n{:48} {:10} {:>12} {:>10} {:>10}", "", "answer", "after", "peak", "left");
+    println!("\n{:48} {:10} {:>12} {:>10} {:>10}", "", "response", "time", "peak", "retained");
     for (what, bytes, error) in rows() {
         let begin = Instant::now();
         let answer = measured(&broker, what, || one(&broker, &bytes, error));
         let refused = matches!(answer, Answer::Closed | Answer::Whole(Some(_)));
         assert!(refused && begin.elapsed() < PROMPT, "{what}: {answer:?}");
     }
-    let wants = "a fetch that wants 2^31-1 bytes at once";
+    let wants = "a fetch with max_bytes of 2^31-1";
     let answer = measured(&broker, wants, || one(&broker, &fetch(0, 0, i32::MAX), usize::MAX));
     assert_eq!(answer, Answer::Whole(None));
     let waits = "a fetch that waits 24 days for 2^31-1 bytes";
     measured(&broker, waits, || one(&broker, &fetch(i32::MAX, i32::MAX, i32::MAX), usize::MAX));
-    let unread = measured(&broker, "200,000 fetches, and nobody reads", || never_reads(&broker));
-    assert_ne!(unread, Answer::Whole(None), "the broker takes them all");
+    let unread =
+        measured(&broker, "200,000 fetches with unread responses", || never_reads(&broker));
+    assert_ne!(
+        unread,
+        Answer::Whole(None),
+        "the broker accepted all requests without backpressure"
+    );
     let before = broker.memory("VmRSS");
     measured(&broker, "once more", || never_reads(&broker));
     let leaked = broker.memory("VmRSS").saturating_sub(before);
-    assert!(leaked < ROOM_KB / 4, "what they took comes back: {leaked} kB");
+    assert!(leaked < ROOM_KB / 4, "the memory was not released: {leaked} kB");
     let all = "600 MB of records with acks=0";
     let taken = measured_within(FLOOD_KB, &broker, all, || flood(&broker));
-    assert_eq!(taken, Answer::Whole(None), "none of them is refused");
-    // Recent records stay for readers, and the allocator keeps some of the rest; a second flood adds nothing.
+    assert_eq!(taken, Answer::Whole(None), "no record is rejected");
+    // Recent records stay cached for readers, and the allocator retains some more. A second flood
+    // adds nothing.
     let calm = broker.memory("VmRSS").max(calm);
     let again = measured_within(FLOOD_KB, &broker, "once more", || flood(&broker));
-    assert_eq!(again, Answer::Whole(None), "none of them is refused");
-    let many = measured(&broker, "2,000 connections that say nothing", || crowd(&broker, 2000));
+    assert_eq!(again, Answer::Whole(None), "no record is rejected");
+    let many = measured(&broker, "2,000 idle connections", || crowd(&broker, 2000));
     assert_eq!(many, Answer::Closed);
     for attack in slow {
         let (what, answer, time) = attack.join().unwrap();
@@ -428,14 +449,14 @@ fn harm_is_refused_and_costs_little() {
         assert_eq!(answer, Answer::Closed, "{what}");
     }
     serves(&broker);
-    let left = until("memory comes back", || {
+    let left = until("memory to be released", || {
         Some(broker.memory("VmRSS").saturating_sub(calm)).filter(|kb| *kb <= ROOM_KB)
     });
-    println!("in the end {left} kB more than before");
+    println!("final memory use is {left} kB above the baseline");
     let Broker { process, dir, .. } = broker;
     assert_eq!(process.stop(Signal::TERM).code(), Some(0));
     let log = dir.log("n1");
     let told =
         log.lines().any(|line| line.contains("a frame of -1 bytes") && line.contains("peer="));
-    assert!(told, "the log says whom it cut off, and why");
+    assert!(told, "the log names the disconnected peer and the reason");
 }

@@ -1,5 +1,6 @@
-//! What the program does when nobody can be told: stderr on a full disk, or a pipe that nobody reads.
-//! Lines are lost; exit codes and the node's work are as if they had been read. A result is another matter.
+//! Tests of the program with an unwritable stderr: a full disk, or a pipe without a reader. Log
+//! lines are dropped, without affecting exit codes or the node's work. Failing to write a result is
+//! still an error.
 
 use std::fs::File;
 use std::net::{TcpListener, TcpStream};
@@ -9,19 +10,19 @@ use rustix::process::Signal;
 
 use crate::process::{Folder, Process, alone, program, until};
 
-/// A device on which nothing can be written for want of room.
+/// Opens `/dev/full`, on which every write fails with `ENOSPC`.
 fn full() -> Stdio {
     File::options().write(true).open("/dev/full").unwrap().into()
 }
 
-/// A pipe whose reader has gone.
+/// Returns a pipe whose read end is closed.
 fn broken() -> Stdio {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     writer.into()
 }
 
-/// The program with these arguments, whose results nobody wants.
+/// Builds a command for the program with these arguments, discarding its stdout.
 fn quiet(words: &[&str]) -> Command {
     let mut command = program(words);
     command.stdout(Stdio::null());
@@ -32,7 +33,8 @@ fn code(command: &mut Command) -> Option<i32> {
     Process::start(command).ended().code()
 }
 
-/// A node of one member, alone at two ports that were free a moment ago.
+/// Runs a single-member node on two free ports with the given stderr, checks its clients' exit
+/// codes, and stops it with `signal`.
 fn node(name: &str, stderr: Stdio, signal: Signal) {
     let folder = Folder::new(name);
     let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
@@ -40,7 +42,7 @@ fn node(name: &str, stderr: Stdio, signal: Signal) {
     let data = folder.display().to_string();
     let words = ["store", "--me", "1", "--data", &data, "--peers", &peer, "--clients", &client];
     let node = Process::start(quiet(&words).stderr(stderr));
-    until("a node that listens", || TcpStream::connect(&client).ok());
+    until("the node to listen", || TcpStream::connect(&client).ok());
     let ask = |words: &[&str], stdout: Option<Stdio>, stderr: Stdio| {
         let words = [words, &["--clients", &client, "--within", "30s"]].concat();
         code(program(&words).stdout(stdout.unwrap_or_else(Stdio::null)).stderr(stderr))
@@ -50,10 +52,10 @@ fn node(name: &str, stderr: Stdio, signal: Signal) {
     assert_eq!(ask(&["get", "nokey"], None, broken()), Some(1));
     assert_eq!(ask(&["get", "key"], Some(full()), broken()), Some(74));
     assert_eq!(ask(&["status"], Some(full()), full()), Some(74));
-    assert_eq!(node.stop(signal).code(), Some(0), "stopped as asked");
+    assert_eq!(node.stop(signal).code(), Some(0), "graceful shutdown");
 }
 
-/// A closed terminal, unless this test runs under `nohup`: then nodes are meant to live on.
+/// Returns SIGHUP, or SIGTERM if this test runs under `nohup`, where nodes ignore SIGHUP.
 fn hangup() -> Signal {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
@@ -62,14 +64,14 @@ fn hangup() -> Signal {
 }
 
 #[test]
-fn a_node_outlives_its_log() {
+fn node_keeps_running_with_unwritable_stderr() {
     let _alone = alone();
     node("full", full(), Signal::TERM);
     node("broken", broken(), hangup());
 }
 
 #[test]
-fn usage_is_wrong_whether_or_not_it_can_be_said() {
+fn usage_errors_keep_their_exit_code_with_unwritable_stderr() {
     let _alone = alone();
     for stderr in [full(), broken()] {
         assert_eq!(code(quiet(&["sttus"]).stderr(stderr)), Some(64));

@@ -1,13 +1,16 @@
-//! Garbage at both ports of the leader while a client works: random bytes, lengths beyond the bound,
-//! frames that say nothing, hellos of another cluster, frames that never end, crowds that say nothing.
+//! Sends garbage to both ports of the leader while a client writes: random bytes, oversized
+//! lengths, meaningless frames, handshakes from another cluster, frames that never end, and many
+//! idle connections.
 //!
-//! Asserted: the node closes all of these connections by itself, except that those with random bytes are
-//! closed at this end; no node tells of an election meanwhile, and leader and term are the same before and
-//! after; every write of the client is acknowledged, and all that is acknowledged is found afterwards; the
-//! leader's memory (VmHWM) grows by no more than [`bound_kb`], and is given back (VmRSS) but for what
-//! [`bound_kb`] has beside the frames; its descriptors come back to where they were.
+//! The test asserts that:
+//! - the node closes all these connections, except those with random bytes, which the test closes;
+//! - no node logs an election, and the leader and term do not change;
+//! - every write is acknowledged, and can be read back afterwards;
+//! - the leader's peak memory (VmHWM) grows by at most [`bound_kb`], and its final memory (VmRSS)
+//!   by at most [`bound_kb`] without the allowance for frames;
+//! - its number of fds returns to the original level.
 //!
-//! Left out: what the client's writes take longer meanwhile, which is printed, and processor time.
+//! Not asserted: the client's write latency, which is only printed, and CPU time.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -22,20 +25,22 @@ use store::client::{Client, Outcome};
 use crate::cluster::{Cluster, value};
 use crate::process::{PATIENCE, memory, until};
 
-/// Unfinished frames of strangers: one of the greatest length (64 MiB) for each of the two ports.
+/// The memory allowed for incomplete frames from unidentified connections: one maximum-size frame
+/// (64 MiB) per port.
 const FRAMES_KB: u64 = 2 * (64 << 10);
-/// A connection that is open or was: its task, its socket, the first piece of its buffer.
+/// The memory allowed per open or past connection: its task, its socket and its initial buffer.
 const CONNECTION_KB: u64 = 16;
-/// How often the client's bytes may be there: in the table, in the log, in a snapshot being made.
+/// How many copies of the client's data may exist: in the table, in the log, and in a snapshot in
+/// progress.
 const COPIES: u64 = 3;
 
-/// By how much the process may grow while a crowd is at its ports and a client writes so much. A crowd
-/// is cut to the 1024 connections that each of the two ports keeps.
+/// Returns how much the process may grow with `idle_count` idle connections and `written` bytes of
+/// client writes. Each of the two ports keeps at most 1,024 connections.
 fn bound_kb(frames_kb: u64, crowd: usize, written: u64) -> u64 {
     frames_kb + CONNECTION_KB * crowd.min(2 * 1024) as u64 + COPIES * written / 1024
 }
 
-/// How many writes the client does before the garbage comes.
+/// The number of writes before the garbage starts.
 const WARM: u64 = 200;
 
 fn descriptors(pid: u32) -> usize {
@@ -46,7 +51,7 @@ fn frame(body: &[u8]) -> Vec<u8> {
     [&(body.len() as u32).to_be_bytes()[..], body].concat()
 }
 
-/// A first frame as raft peers send it: magic, purpose, from, cluster, and the crc32 of these.
+/// Builds a Raft peer's handshake frame: magic, purpose, sender, cluster, and their CRC-32.
 fn hello(magic: u32, purpose: u8, from: u64, cluster: u64) -> Vec<u8> {
     let parts = [&magic.to_le_bytes()[..], &[purpose], &from.to_le_bytes(), &cluster.to_le_bytes()];
     let parts = parts.concat();
@@ -62,14 +67,14 @@ fn is_closed(raw: &mut TcpStream) -> bool {
     }
 }
 
-/// Connects and sends; a reset on the way is as good as being heard.
+/// Connects and sends `bytes`. Write errors are ignored, because the node may reset the connection.
 fn throw(addr: &Addr, bytes: &[u8]) -> Option<TcpStream> {
     let mut raw = Cluster::raw(addr).ok()?;
     let _ = raw.write_all(bytes);
     Some(raw)
 }
 
-/// Waits until the node has closed all of them, though nobody here did.
+/// Waits until the node has closed all these connections.
 fn all_closed(what: &str, mut thrown: Vec<TcpStream>) {
     until(what, || {
         thrown.retain_mut(|raw| !is_closed(raw));
@@ -77,17 +82,17 @@ fn all_closed(what: &str, mut thrown: Vec<TcpStream>) {
     });
 }
 
-/// What the client that works meanwhile saw.
+/// The results of the client that writes during the attacks.
 #[derive(Default)]
 struct Work {
     outcomes: Vec<Outcome>,
-    /// Bytes of its keys and values.
+    /// The total size of the keys and values written, in bytes.
     written: u64,
-    /// The longest that it waited for an answer.
+    /// The highest latency of a put.
     longest: Duration,
 }
 
-/// A client that puts until told to stop.
+/// Writes keys until `stop` is set.
 async fn work(mut client: Client, over: Arc<AtomicBool>) -> Work {
     let mut work = Work::default();
     while !over.load(Ordering::Relaxed) {
@@ -102,7 +107,7 @@ async fn work(mut client: Client, over: Arc<AtomicBool>) -> Work {
     work
 }
 
-/// Bytes that nobody chose: a linear congruence.
+/// Returns pseudo-random bytes from a linear congruential generator.
 fn noise(seed: u64, len: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let next = || {
@@ -113,7 +118,7 @@ fn noise(seed: u64, len: usize) -> Vec<u8> {
     std::iter::repeat_with(next).take(len).collect()
 }
 
-/// Every attack in turn on these ports.
+/// Runs each attack in turn against `ports`, and calls `report` after each.
 fn attack(ports: &[&Addr], crowd: usize, tell: impl Fn(&str)) {
     let both = |count: usize, bytes: &dyn Fn(usize) -> Vec<u8>| -> Vec<TcpStream> {
         let each = |at: usize| throw(ports[at % ports.len()], &bytes(at));
@@ -121,32 +126,35 @@ fn attack(ports: &[&Addr], crowd: usize, tell: impl Fn(&str)) {
     };
     drop(both(200, &|at| noise(at as u64, 4000)));
     tell("200 connections of random bytes");
-    all_closed("oversize lengths", both(200, &|_| u32::MAX.to_be_bytes().to_vec()));
+    all_closed(
+        "connections with oversized lengths to close",
+        both(200, &|_| u32::MAX.to_be_bytes().to_vec()),
+    );
     tell("200 lengths of 4 GiB");
     let nonsense = |at: usize| frame(&noise(at as u64, at % 50));
-    all_closed("frames that say nothing", both(200, &nonsense));
-    tell("200 frames without meaning");
+    all_closed("connections with meaningless frames to close", both(200, &nonsense));
+    tell("200 meaningless frames");
     let hellos = |at: usize| match at % 4 {
         0 => hello(0x5754_4b32, 0, 1, 12345),
         1 => hello(0x5754_4b32, 9, 2, 0),
         2 => hello(0xdead_beef, 1, 3, 0),
         _ => hello(0x5754_4b32, 2, u64::MAX, u64::MAX),
     };
-    all_closed("wrong hellos", both(200, &hellos));
-    tell("200 wrong hellos");
+    all_closed("connections with invalid handshakes to close", both(200, &hellos));
+    tell("200 invalid handshakes");
     let half = |at: usize| {
         let mut bytes = (60u32 << 20).to_be_bytes().to_vec();
         bytes.resize(1 << 20, at as u8);
         bytes
     };
-    all_closed("half frames", both(300, &half));
+    all_closed("connections with partial frames to close", both(300, &half));
     tell("300 frames of 60 MiB that end after 1 MiB");
-    all_closed("a silent crowd", both(crowd, &|_| Vec::new()));
-    tell(&format!("{crowd} connections that say nothing"));
+    all_closed("idle connections to close", both(crowd, &|_| Vec::new()));
+    tell(&format!("{crowd} idle connections"));
 }
 
 #[test]
-fn garbage_costs_nothing() {
+fn garbage_traffic_does_not_disturb_the_leader() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit).unwrap();
@@ -170,10 +178,11 @@ fn garbage_costs_nothing() {
         let now = grown("VmRSS");
         let peak = grown("VmHWM");
         let fds = descriptors(pid);
-        println!("{what}: grown by {now} kB, at most by {peak} kB; {fds} descriptors");
+        println!("{what}: memory grew by {now} kB, peak {peak} kB; {fds} fds");
     });
-    let fds_after =
-        until("as few descriptors as before", || Some(descriptors(pid)).filter(|n| *n <= fds));
+    let fds_after = until("the number of fds to return to the original level", || {
+        Some(descriptors(pid)).filter(|n| *n <= fds)
+    });
     over.store(true, Ordering::Relaxed);
     let Work { outcomes, written, longest } = cluster.runtime.block_on(worker).unwrap();
     let peak = grown("VmHWM");
@@ -194,7 +203,7 @@ fn garbage_costs_nothing() {
         most(0),
     );
     assert_eq!((cluster.leader(), cluster.reign()), (leader, reign));
-    assert_eq!(cluster.elections(), elections, "no node says a word about elections");
+    assert_eq!(cluster.elections(), elections, "no node logs an election");
     assert_eq!(done, outcomes.len());
     assert!(done > 100, "{done} writes");
     assert!(peak <= most(FRAMES_KB), "{peak} kB");

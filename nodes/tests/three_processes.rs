@@ -1,8 +1,9 @@
-//! The real program as three processes on loopback: what neither the simulator nor three machines in one
-//! process can show. They elect and serve, lose their leader to `kill -9` under load and nothing that
-//! they acknowledged, survive what a power loss leaves of a log, refuse damage, and shrug off garbage.
+//! Tests of three real processes on loopback, for behaviour that neither the simulator nor three
+//! nodes in one process can show. They cover the client commands, fsyncs before acknowledgement,
+//! and that no acknowledged write is lost when the leader gets `kill -9` under load.
 //!
-//! `cargo real-test`; `WAVETANK_KILLS=20 cargo real-test -- --nocapture` for the long show.
+//! Run with `cargo real-test`, or with `WAVETANK_KILLS=20 cargo real-test -- --nocapture` for a
+//! longer run.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,28 +16,29 @@ use store::client::{Client, Listing, Outcome};
 use crate::cluster::{Cluster, real, value};
 use crate::process::{PATIENCE, until};
 
-/// The numbers behind a word in a node's log, in order.
+/// Returns the number after each occurrence of `before` in a node's log, in order.
 fn numbers(log: &str, before: &str) -> Vec<u64> {
     let number = |rest: &str| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
     log.split(before).skip(1).filter_map(number).collect()
 }
 
-/// Device syncs of a node between serving and the graceful stop, in its last boot.
+/// Returns the number of fsyncs in a node's last boot, from when it started serving until its
+/// graceful shutdown.
 fn syncs_of_last_boot(cluster: &Cluster, id: u64) -> u64 {
     let log = cluster.log(id);
     let at = |text: &str| {
         let line = log.lines().rfind(|line| line.contains(text));
-        let line = line.unwrap_or_else(|| panic!("n{id} never said `{text}`"));
+        let line = line.unwrap_or_else(|| panic!("n{id} never logged `{text}`"));
         numbers(line, "syncs=").pop().unwrap()
     };
-    at("stopped: asked by SIGTERM") - at("serves:")
+    at("stopped: received SIGTERM") - at("serves:")
 }
 
 fn text(output: &[u8]) -> String {
     String::from_utf8_lossy(output).into_owned()
 }
 
-/// Runs a client command against a cluster: its exit code, stdout and stderr.
+/// Runs a client command against the cluster. Returns its exit code, stdout and stderr.
 fn ask(cluster: &Cluster, words: &[&str]) -> (Option<i32>, String, String) {
     let config = cluster.config();
     let output = real(&[words, &["--config", &config]].concat());
@@ -44,7 +46,7 @@ fn ask(cluster: &Cluster, words: &[&str]) -> (Option<i32>, String, String) {
 }
 
 #[test]
-fn people_and_scripts_are_answered() {
+fn client_commands_print_results_and_exit_codes() {
     let mut cluster = Cluster::start("commands", 41, "");
     let leader = cluster.leader() % 3 + 1;
     let done = |words: &[&str]| {
@@ -73,7 +75,7 @@ fn people_and_scripts_are_answered() {
     std::fs::write(&raw, &bytes).unwrap();
     done(&["put", "bytes", "--value-file", &raw.display().to_string()]);
     assert_eq!(real(&["get", "bytes", "--config", &cluster.config()]).stdout, bytes);
-    // The address of one follower is enough: it says where the leader listens.
+    // One follower's address is enough, because the client gets the leader's address from it.
     let follower = cluster.members.all[(leader % 3) as usize].clone();
     let by_one = |words: &[&str]| {
         let output = real(&[words, &["--clients", &follower.client_addr.0]].concat());
@@ -92,7 +94,7 @@ fn people_and_scripts_are_answered() {
     assert!(rows.len() == 4 && rows[follower.id as usize].contains("no answer"), "{table}");
     assert!(rows[leader as usize].contains("leads"), "{table}");
     println!("{table}");
-    // Without a quorum nobody may say "done", and a command on its way is unknown for ever.
+    // Without a quorum, no command may be reported as done, and one in flight stays unknown.
     cluster.kill(if follower.id % 3 + 1 == leader { leader % 3 + 1 } else { follower.id % 3 + 1 });
     let (code, out, err) = ask(&cluster, &["put", "late", "x", "--within", "1s"]);
     assert!(matches!(code, Some(1 | 6)), "{code:?} {out}{err}");
@@ -100,7 +102,8 @@ fn people_and_scripts_are_answered() {
     assert_eq!(code, Some(6));
 }
 
-/// Boots two nodes, lets a client put one value after the other, and stops them: the syncs of each.
+/// Boots two nodes, performs `writes` sequential puts, and stops the nodes. Returns each node's
+/// number of fsyncs.
 fn syncs_of_two(cluster: &mut Cluster, two: [u64; 2], client: u64, writes: u64) -> [u64; 2] {
     two.iter().for_each(|id| cluster.boot(*id));
     cluster.leader();
@@ -109,15 +112,16 @@ fn syncs_of_two(cluster: &mut Cluster, two: [u64; 2], client: u64, writes: u64) 
     two.map(|id| syncs_of_last_boot(cluster, id))
 }
 
-/// Two of three are a quorum that needs both, and a client that waits for each answer makes every write
-/// a group of its own: each of the two must sync once for each write, beside what a boot costs anyhow.
+/// With two of three nodes running, the quorum needs both. A client that waits for each response
+/// prevents group commit. So each node must fsync once per write, in addition to the fsyncs of an
+/// idle boot.
 #[test]
-fn every_acknowledged_write_was_synced_by_each_of_its_quorum() {
+fn every_acknowledged_write_is_fsynced_by_its_whole_quorum() {
     const WRITES: u64 = 200;
     const PAIRS: [[u64; 2]; 3] = [[1, 2], [2, 3], [3, 1]];
     let mut cluster = Cluster::start("syncs", 42, "");
     cluster.stop_all();
-    // An election more costs syncs of its own: the calmer of two boots says what none costs.
+    // An extra election adds fsyncs, so take the lower of each node's two boots as its baseline.
     let mut idle = [u64::MAX; 4];
     for pair in PAIRS {
         for (id, syncs) in pair.into_iter().zip(syncs_of_two(&mut cluster, pair, 0, 0)) {
@@ -129,15 +133,16 @@ fn every_acknowledged_write_was_synced_by_each_of_its_quorum() {
         for (id, syncs) in pair.into_iter().zip(syncs_of_two(&mut cluster, pair, client, WRITES)) {
             let idle = idle[id as usize];
             let line =
-                format!("n{id} of {pair:?}: {syncs} syncs with {WRITES} writes, {idle} with none");
+                format!("n{id} of {pair:?}: {syncs} fsyncs with {WRITES} writes, {idle} with none");
             println!("{line}");
             lazy.extend((syncs < idle + WRITES).then_some(line));
         }
     }
-    assert!(lazy.is_empty(), "fewer than one for each acknowledged write: {lazy:?}");
+    assert!(lazy.is_empty(), "fewer than one fsync per acknowledged write: {lazy:?}");
 }
 
-/// What the clients under load were told, and when.
+/// State shared by the writing clients: the acknowledgement count, the longest gap between
+/// acknowledgements, and a stop flag.
 #[derive(Default)]
 struct Told {
     acknowledged: AtomicU64,
@@ -159,7 +164,8 @@ impl Told {
     }
 }
 
-/// Puts under keys of its own, each once, until told to stop; half of the clients are impatient.
+/// Writes distinct keys, each once, until the stop flag is set. Half of the clients use a short
+/// timeout.
 async fn load(mut client: Client, told: Arc<Told>) -> (u64, Vec<Outcome>) {
     let id = client.id();
     let within = if id.is_multiple_of(2) { PATIENCE } else { Duration::from_millis(300) };
@@ -176,7 +182,7 @@ async fn load(mut client: Client, told: Arc<Told>) -> (u64, Vec<Outcome>) {
     (id, outcomes)
 }
 
-/// Everything that is in the store.
+/// Reads all keys and values in the store.
 fn read_back(cluster: &Cluster) -> BTreeMap<String, Bytes> {
     let mut client = cluster.client(1);
     let mut all = BTreeMap::new();
@@ -194,9 +200,9 @@ fn read_back(cluster: &Cluster) -> BTreeMap<String, Bytes> {
     }
 }
 
-/// Who leads, asked again while the logs say otherwise.
+/// Returns the leader, once the nodes' statuses and logs agree on it.
 fn leader_now(cluster: &Cluster) -> u64 {
-    until("a leader that stays", || {
+    until("a stable leader", || {
         let leader = cluster.leader();
         cluster.leads(leader).then_some(leader)
     })
@@ -216,14 +222,14 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
         until("writes before a kill", || (told.count() >= before + 100).then_some(()));
         let leader = leader_now(&cluster);
         cluster.kill(leader);
-        // It can say no more, and an election takes longer than this look: had another been elected
-        // before, its higher term would be told by now.
+        // Check that the killed node was still the leader. It can log nothing more, and an election
+        // takes longer than this check, so a higher term in the logs must be from before the kill.
         leading += u64::from(cluster.leads(leader));
         let after = told.count();
-        // Whatever was on its way when the leader died may still count as before.
+        // Writes that were in flight at the kill may still be acknowledged, so wait for many more.
         until("writes after a kill", || (told.count() >= after + 100).then_some(()));
         cluster.boot(leader);
-        until("the killed node", || {
+        until("the killed node to rejoin", || {
             cluster.statuses()[leader as usize - 1].filter(|s| s.leader > 0)
         });
     }
@@ -248,8 +254,11 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
                     (unknown, unknown_done) = (unknown + 1, unknown_done + 1)
                 }
                 (Outcome::Fail(_), None) => failed += 1,
-                // An acknowledged write that is lost, a failed one that was done, another value.
-                _ => wrong.push(format!("{key}: told {outcome:?}, right value there: {right:?}")),
+                // An acknowledged write was lost, a failed write was applied, or the value is
+                // wrong.
+                _ => wrong.push(format!(
+                    "{key}: outcome {outcome:?}, stored value is correct: {right:?}"
+                )),
             }
         }
     }
@@ -261,6 +270,6 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
         wrong.len(),
         longest.as_millis()
     );
-    assert_eq!(leading, kills, "killed while it led");
+    assert_eq!(leading, kills, "every killed node was the leader");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

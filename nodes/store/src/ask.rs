@@ -1,11 +1,11 @@
-//! How a client gets an answer out of a cluster: one connection, to the node that it believes
-//! leads; redirections followed, the next node tried after an error, pauses that grow and vary so
-//! that a crowd does not come back at once. A request is sent again until somebody gives a definite
-//! answer or time is over; whether that is harmless is the business of whoever asks.
+//! The client's retry loop. It keeps one connection, to the presumed leader. It follows redirects,
+//! tries the next node after an error, and uses exponential backoff with jitter to avoid a
+//! thundering herd. A request is retried until it gets a definite reply or its deadline passes. The
+//! caller must ensure that retrying is safe.
 //!
-//! `Manners` say otherwise where somebody wants that: another time for each attempt, no pauses, a
-//! copy of every request. Nobody reads what comes back to a copy, so a copy that left counts as an
-//! attempt that got lost: it may do what the first was refused.
+//! A `RetryPolicy` can change the timeout per attempt, disable backoff, or send a duplicate of
+//! every request. The reply to a duplicate is ignored, so a sent duplicate counts as an attempt
+//! with unknown outcome: it may be applied even if the original was rejected.
 
 use std::io;
 use std::time::Duration;
@@ -15,78 +15,80 @@ use host::{Class, Host, Members, Mono, Receiver, Sender, Style};
 use crate::wire::{Reply, Request, decode_reply, encode_request};
 
 const CLIENT: Class = Class("client");
-/// How long a connection may take before another node is tried.
+/// How long to wait for a connection before trying another node.
 const DIAL: Duration = Duration::from_millis(500);
-/// How long a node's machine may confirm nothing of a request before another is tried: it may be gone, or cut
-/// off. One that is only slow with its answer has longer.
+/// How long sent data may stay unacknowledged by the node's TCP stack before another node is tried.
+/// This detects a dead or partitioned host. A node that is merely slow to reply has until the
+/// attempt's timeout.
 const SILENCE: Duration = Duration::from_secs(1);
-/// A node may leave a longer request with its sender until there is room for all of it, and confirms nothing
-/// meanwhile: such a request has as long as its attempt.
+/// Requests above this size get the attempt's timeout instead of `TCP_ACK_TIMEOUT`, because a node
+/// may stop reading, and so acknowledge nothing, until it has memory for the whole request.
 const GREAT: u64 = 4 << 20;
-/// The first pause; it doubles until `PAUSE_MAX`, and is drawn between half and three halves.
+/// The initial backoff. It doubles up to `MAX_BACKOFF`, and is randomised to between 50% and 150%.
 const PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(160);
-/// The least time that a node has for its answer before another is asked; else it has a quarter of
-/// the whole.
+/// The minimum timeout of one attempt. An attempt normally gets a quarter of the operation's
+/// timeout.
 const TRY: Duration = Duration::from_millis(500);
 
-/// The pause of a client that makes none: its own work between two attempts.
+/// The delay between attempts without backoff, which models the client's own processing time.
 const NO_PAUSE: Duration = Duration::from_millis(2);
 
-/// What a client does between two attempts.
+/// Whether a client backs off between attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Pauses {
-    /// It waits, longer from time to time.
+    /// Exponential backoff with jitter.
     #[default]
     Growing,
-    /// It asks again at once.
+    /// Retry immediately.
     None,
 }
 
-/// A request that is sent once more.
+/// When and where to send a duplicate of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Twice {
-    /// How long after the first.
+    /// The delay after the original request.
     pub after: Duration,
-    /// Whether to another node.
+    /// Whether to send the duplicate to a different node.
     pub elsewhere: bool,
 }
 
-/// How a client goes about getting an answer.
+/// A client's timeout, backoff and retry behaviour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Manners {
-    /// How long an attempt may take; else a quarter of the whole time, and half a second at least.
+    /// The timeout of one attempt. Defaults to a quarter of the operation's timeout, but at least
+    /// 500 ms.
     pub each: Option<Duration>,
-    /// What it does between attempts.
+    /// The backoff between attempts.
     pub pauses: Pauses,
-    /// Whether each request is sent twice.
+    /// If set, every request is sent twice.
     pub twice: Option<Twice>,
-    /// Whether it is given up with the first answer that is none, redirections apart, and with the
-    /// first attempt that brings none; an attempt then has the whole time.
+    /// Disables retries: the client follows redirects to a leader, but gives up after any other
+    /// attempt without a definite reply. An attempt may then use the operation's whole timeout.
     pub once: bool,
 }
 
-/// Says how to go about the next attempt.
+/// Returns the retry policy for the next attempt.
 pub(crate) type Ways = Box<dyn Fn() -> Manners + Send + Sync>;
 
-/// How long there is for an operation.
+/// The time limits of one operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Patience {
     until: Mono,
-    /// For one node's answer.
+    /// The default timeout of one attempt.
     each: Duration,
 }
 
-/// Why one attempt brought no reply.
+/// Why an attempt got no reply.
 enum Missed {
-    /// The request did not leave.
+    /// The request was not sent.
     Unsent(io::Error),
-    /// It left.
+    /// The request may have reached the node.
     Sent(io::Error),
 }
 
-/// Whether something that left in an attempt may still be done, whatever the attempt was told. A copy
-/// left with the first, and nobody hears what it is told.
+/// Returns whether the request of this attempt may have been applied, or may still be. With a
+/// duplicate, that is true even after a rejection, because the duplicate's reply is ignored.
 fn leaves_open(attempt: &Result<Reply, Missed>, twice: bool) -> bool {
     match attempt {
         Ok(Reply::Lost) | Err(Missed::Sent(_)) => true,
@@ -95,37 +97,37 @@ fn leaves_open(attempt: &Result<Reply, Missed>, twice: bool) -> bool {
     }
 }
 
-/// What came of asking.
+/// The result of sending a request with retries.
 pub(crate) struct Asked {
-    /// The definite answer: neither a redirection nor "busy" nor "lost".
+    /// The definite reply, if any: never `Redirect`, `Busy` or `OutcomeUnknown`.
     pub(crate) reply: Option<Reply>,
-    /// Whether an attempt left, or a copy of one, to which nobody gave a definite answer.
+    /// Whether any attempt or duplicate was sent and has an unknown outcome.
     pub(crate) lost: bool,
-    /// How far asking came.
+    /// Which nodes were reached, to explain a missing reply.
     pub(crate) met: Met,
 }
 
-/// Whom a client without an answer has met.
+/// How far a client got in reaching the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Met {
-    /// Not one node has said a word.
+    /// No node replied.
     Nobody,
-    /// Nodes that know no leader, or one who does not answer.
+    /// Some nodes replied, but they have no leader, or the leader did not reply.
     Nodes,
-    /// A node that follows somebody whom the client does not know.
+    /// A node redirected to a leader that is not in the client's member list.
     Strangers,
 }
 
-/// The way to the cluster.
+/// Sends requests to the cluster, with redirects and retries.
 pub(crate) struct Asker {
     host: Host,
     pub(crate) members: Members,
     id: u64,
-    /// Position in `members.all` of the node to ask.
+    /// The index in `members.all` of the node that gets the next request.
     target: usize,
     link: Option<(Sender, Receiver)>,
     requests: u64,
-    /// Attempts in a row that brought nothing.
+    /// The number of consecutive failed attempts.
     vain: u32,
     pub(crate) ways: Option<Ways>,
     manners: Manners,
@@ -133,7 +135,7 @@ pub(crate) struct Asker {
 
 impl Asker {
     pub(crate) fn new(host: Host, members: Members, id: u64) -> Asker {
-        assert!(!members.all.is_empty(), "a client needs somebody to ask");
+        assert!(!members.all.is_empty(), "a client needs at least one member");
         let target = (id % members.all.len() as u64) as usize;
         let ways = None;
         let manners = Manners::default();
@@ -144,7 +146,7 @@ impl Asker {
         Patience { until: self.host.now() + within, each: TRY.max(within / 4) }
     }
 
-    /// Asks until there is a definite answer or time is over.
+    /// Sends a request, and retries until it gets a definite reply or the deadline passes.
     pub(crate) async fn ask(&mut self, request: &Request, patience: Patience) -> Asked {
         let mut lost = false;
         let mut met = Met::Nobody;
@@ -158,7 +160,7 @@ impl Asker {
                 Ok(Reply::Redirect { leader: 0 } | Reply::Busy | Reply::Lost) | Err(_)
                     if self.manners.once =>
                 {
-                    // Whoever is asked next time, it is another one.
+                    // The next operation starts with another node.
                     self.link = None;
                     self.target = (self.target + 1) % self.members.all.len();
                     break;
@@ -180,7 +182,7 @@ impl Asker {
         Asked { reply: None, lost, met }
     }
 
-    /// Asks one node once; an error says why it did not answer.
+    /// Sends a request once, to the member at index `at`, without following redirects.
     pub(crate) async fn ask_node(
         &mut self,
         at: usize,
@@ -196,9 +198,9 @@ impl Asker {
         attempt.map_err(|(Missed::Unsent(why) | Missed::Sent(why))| why)
     }
 
-    /// Chooses whom to ask next: the leader if one is known, else the next node after a pause. Nodes
-    /// that send a client to each other and back are not believed any more: they may have been
-    /// removed without hearing of it.
+    /// Switches to `leader` if it is known, and otherwise to the next node after a backoff.
+    /// Redirects are ignored after as many failed attempts as there are members: nodes that
+    /// redirect in a loop may have been removed without learning of it.
     async fn turn_to(&mut self, leader: u64, patience: Patience) {
         self.link = None;
         let known = self.members.all.iter().position(|m| m.id == leader);
@@ -235,8 +237,8 @@ impl Asker {
         patience.until.since(self.host.now())
     }
 
-    /// One request to the current node, and its reply. A connection whose reply did not come is
-    /// given up.
+    /// Sends one request to the current node and waits for the reply. Drops the connection if none
+    /// arrives.
     async fn attempt(&mut self, request: &Request, patience: Patience) -> Result<Reply, Missed> {
         self.requests += 1;
         let id = self.requests;
@@ -279,7 +281,7 @@ impl Asker {
         }
     }
 
-    /// Sends the request a second time, under the same number, by a task of its own.
+    /// Sends a duplicate of the request, with the same id, from a separate task.
     fn send_copy(&self, twice: Twice, id: u64, request: &Request) {
         let nodes = &self.members.all;
         let to = (self.target + usize::from(twice.elsewhere)) % nodes.len();
@@ -292,7 +294,8 @@ impl Asker {
             let Ok(conn) = host.net().dial(&addr, DIAL, Style::Stream).await else { return };
             let (mut tx, mut rx) = conn.split();
             if tx.send(CLIENT, frame).await.is_ok() {
-                // Closed before its answer, it might be reset before it is read.
+                // Wait for the reply: closing earlier could reset the connection before the node
+                // reads the request.
                 let _ = clock.within(TRY, rx.recv()).await;
             }
         };
@@ -316,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_may_be_done_though_the_first_was_refused() {
+    fn duplicate_may_be_applied_although_original_was_rejected() {
         let error = || io::Error::from(io::ErrorKind::TimedOut);
         for twice in [false, true] {
             assert!(leaves_open(&Ok(Reply::Lost), twice));

@@ -1,15 +1,15 @@
-//! Writes on their way into the log: one by one as they come, or in batches by one loop. The loop
-//! takes what waits, up to a count and a size, and lingers a moment after the first for more; it
-//! proposes all of it and goes on when fewer than so many batches are under way. A batch is over when
-//! each of its commands has an outcome, and all its clients are told together; if that takes too long
-//! it is given up, and who has no outcome is told that it is unknown. Such a command may still be
-//! done: its session sees to it that it is done once.
+//! Proposes client writes to Raft, either individually or in batches. The batching loop collects
+//! queued writes up to a count and a size, and lingers briefly after the first one. It proposes
+//! them, and starts the next batch once fewer than `batches_in_flight` are outstanding. All clients
+//! of a batch get their replies together, when every command has an outcome. If the batch times
+//! out, commands without an outcome are reported as unknown. They may still be applied, and their
+//! sessions ensure that this happens only once.
 //!
-//! A node that does not lead sends clients on before they queue. What waits is bounded by what
-//! connections may ask for at a time, so the queue has no bound of its own. Left out: one log entry
-//! per batch (each command is its own, replicated with the others), an order between clients.
-//! Source: the batching that the report `confman_insights` names: 50 commands, 4 MiB, 1 ms, one under way,
-//! 10 s.
+//! A node that is not the leader redirects clients before queueing their writes. The queue is
+//! unbounded, because each connection's outstanding requests are limited. Not modelled: one log
+//! entry per batch (each command is a separate entry, replicated with the others), ordering between
+//! clients. Source: the batching in the report `confman_insights`: 50 commands, 4 MiB, 1 ms, one
+//! batch in flight, 10 s.
 
 use std::io;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ use crate::wire::Reply;
 /// A client's write.
 pub(crate) struct Write {
     pub(crate) outbox: Outbox,
-    /// The request's number.
+    /// The request id, which the reply repeats.
     pub(crate) id: u64,
     pub(crate) by: By,
     pub(crate) act: Act,
@@ -43,7 +43,7 @@ pub(crate) struct Write {
     pub(crate) value: Bytes,
 }
 
-/// The way of writes into the log. Clones share it.
+/// The write path into the Raft log. Clones share its state.
 #[derive(Clone)]
 pub(crate) struct Writes {
     host: Host,
@@ -51,15 +51,15 @@ pub(crate) struct Writes {
     raft: Raft,
     encoding: Encoding,
     table: SharedTable,
-    /// Planted: a proposal counts as done.
+    /// Injected bug: acknowledge a batched command as soon as it is proposed.
     acked_early: bool,
-    /// To how many a leader sends what it appends.
+    /// The number of peers to which the leader replicates each entry.
     peers: u64,
-    /// Where the loop takes them from, if there is one.
+    /// The batching loop's queue, if writes are batched.
     queue: Option<UnboundedSender<Write>>,
 }
 
-/// The loop's bounds.
+/// The limits of the batching loop.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     count: usize,
@@ -70,7 +70,8 @@ struct Bounds {
 }
 
 impl Writes {
-    /// What the settings say, and the loop to be run on that thread if there is one.
+    /// Creates the write path. If writes are batched, also returns the batching loop, which the
+    /// caller must spawn on `thread`.
     pub(crate) fn new(
         host: &Host,
         thread: &Thread,
@@ -128,7 +129,7 @@ impl Writes {
         }));
     }
 
-    /// What encoding costs the thread that does it.
+    /// Charges the thread for the CPU time of encoding the value.
     async fn charge(&self, write: &Write) {
         if self.encoding != Encoding::Raw {
             let work = Work { kind: "command_encode", bytes: write.value.len() as u64 };
@@ -136,7 +137,7 @@ impl Writes {
         }
     }
 
-    /// The encoded command, and what is sent of it to each peer.
+    /// Accounts for the memory of the encoded command, and of one append message per peer.
     fn weigh(&self, body: u64) -> io::Result<()> {
         self.table.buffers.take("encoded command", body)?;
         (0..self.peers).try_for_each(|_| self.table.buffers.take("append", body))
@@ -158,7 +159,7 @@ impl Writes {
     }
 }
 
-/// Proposes batches of what waits until nothing more can come.
+/// Proposes batches of queued writes until the queue is closed.
 async fn batching(writes: Writes, bounds: Bounds, mut waiting: UnboundedReceiver<Write>) {
     let slots = Arc::new(Semaphore::new(bounds.in_flight));
     let mut left_over = None;
@@ -198,7 +199,8 @@ async fn batching(writes: Writes, bounds: Bounds, mut waiting: UnboundedReceiver
     }
 }
 
-/// The next batch; `None` if nothing more can come. What did not fit any more is left over.
+/// Collects the next batch, or returns `None` if the queue is closed. A write that does not fit is
+/// put in `left_over` for the following batch.
 async fn gather(
     clock: &Clock,
     bounds: Bounds,
@@ -228,14 +230,14 @@ async fn gather(
     Some(batch)
 }
 
-/// A batch that is under way.
+/// A batch that has been proposed and awaits its outcomes.
 struct Batch {
     replies: Mutex<Replies>,
     over: Notify,
 }
 
 struct Replies {
-    /// Each command's client, request and, once it is known, outcome.
+    /// Each command's outbox, request id and, once known, reply.
     all: Vec<(Outbox, u64, Option<Reply>)>,
     open: usize,
 }
@@ -247,7 +249,7 @@ impl Batch {
         Batch { replies: Mutex::new(Replies { all, open }), over: Notify::new() }
     }
 
-    /// The outcome of a command; one that comes after the end is nobody's.
+    /// Records the reply for the command at index `at`. Does nothing after `finish`.
     fn told(&self, at: usize, reply: Reply) {
         let mut replies = self.replies.lock();
         let Some((.., outcome)) = replies.all.get_mut(at) else { return };
@@ -258,7 +260,7 @@ impl Batch {
         }
     }
 
-    /// Tells all clients; says for how many the outcome is unknown.
+    /// Replies to all clients. Returns the number of commands whose outcome is unknown.
     fn finish(&self) -> u64 {
         let all = std::mem::take(&mut self.replies.lock().all);
         let mut unknown = 0;
@@ -283,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_over_when_every_command_has_an_outcome() {
+    fn batch_completes_when_every_command_has_an_outcome() {
         let batch = Batch::new(&[write(1, 1), write(2, 1)]);
         batch.told(1, Reply::Done { version: 7 });
         assert_eq!(batch.replies.lock().open, 1);
@@ -291,11 +293,11 @@ mod tests {
         assert_eq!(batch.replies.lock().open, 0);
         assert_eq!(batch.finish(), 0);
         batch.told(0, Reply::Busy);
-        assert_eq!(batch.finish(), 0, "what comes late is nobody's");
+        assert_eq!(batch.finish(), 0, "a late reply is ignored");
     }
 
     #[test]
-    fn who_has_no_outcome_in_time_does_not_know_it() {
+    fn commands_without_an_outcome_at_the_timeout_are_unknown() {
         let writes = [write(1, 1), write(2, 1), write(3, 1)];
         let batch = Batch::new(&writes);
         batch.told(1, Reply::Done { version: 7 });

@@ -1,13 +1,13 @@
-//! What values weigh in memory on their way through a node, as far as the node says so. Pooled, there is
-//! one buffer as large as the largest value that went through, used again and again. Fresh, each hot
-//! spot allocates: the body of a request, the encoded command, one append for each peer, the decoded
-//! command and the document for the table's pages on every node, a reply. Those are rubbish as soon as
-//! they were used, which is what a collector has to cope with. A snapshot of a table on disk loads all
-//! values either way. Where strings are UTF-16, values weigh twice as much as their bytes.
+//! Models the memory that values use as they pass through a node. With `buffers = "pooled"`, one
+//! buffer as large as the largest value so far is reused. With `fresh`, each step allocates: the
+//! request body, the encoded command, one append message per peer, the decoded command and the
+//! document for the table's pages on every node, and the reply. These allocations become garbage
+//! immediately, which loads the garbage collector. In both modes, a snapshot of an on-disk table
+//! loads all values. With UTF-16 strings, a value takes twice its size.
 //!
-//! A table in memory has its size beside that. One on disk has nothing: its cache of pages is left
-//! out, and so are connections, sessions and Raft's own log. Source: the report `confman_insights`,
-//! insight 13.
+//! An in-memory table is counted in addition, and an on-disk table is not. Not modelled: the memory
+//! of the table's page cache, connections, sessions and the Raft log. Source: the report
+//! `confman_insights`, insight 13.
 
 use std::io;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use host::{Host, Memory, Mutex, Reservation};
 
 use crate::config::{self, Own};
 
-/// The buffers of a node. Clones share them.
+/// A node's buffers. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Buffers(Arc<Inner>);
 
 struct Inner {
     memory: Memory,
     fresh: bool,
-    /// Bytes in memory for each byte of text.
+    /// Bytes of memory per byte of text: 2 for UTF-16, otherwise 1.
     width: u64,
     /// The size of the pooled buffer.
     largest: AtomicU64,
@@ -32,7 +32,7 @@ struct Inner {
 }
 
 impl Buffers {
-    /// Pooled buffers, or fresh ones.
+    /// Creates pooled or fresh buffers, depending on the settings.
     pub(crate) fn new(host: &Host, own: &Own) -> Buffers {
         let largest = AtomicU64::new(0);
         let pool = Mutex::new(None);
@@ -42,22 +42,23 @@ impl Buffers {
         Buffers(Arc::new(Inner { memory, fresh, width, largest, pool }))
     }
 
-    /// Uses a value as text for a moment.
+    /// Accounts for a temporary string that holds a value of `bytes` bytes.
     pub(crate) fn take_text(&self, what: &'static str, bytes: u64) -> io::Result<()> {
         self.take(what, bytes.saturating_mul(self.0.width))
     }
 
-    /// A value that is loaded as text, until it is dropped.
+    /// Reserves memory for a value loaded as a string, until the reservation is dropped.
     pub(crate) fn load(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
         self.0.memory.claim(what, bytes.saturating_mul(self.0.width))
     }
 
-    /// Whether each use allocates.
+    /// Whether each use allocates a new buffer.
     pub(crate) fn are_fresh(&self) -> bool {
         self.0.fresh
     }
 
-    /// Uses a buffer of so many bytes for a moment.
+    /// Accounts for a temporary buffer of `bytes` bytes: allocates it, or grows the pooled buffer
+    /// if needed.
     pub(crate) fn take(&self, what: &'static str, bytes: u64) -> io::Result<()> {
         let inner = &*self.0;
         if inner.fresh {

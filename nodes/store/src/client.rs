@@ -1,15 +1,16 @@
-//! A client of the store, for workloads and for people. It says of each command whether it is
-//! surely done, surely not, or nobody knows.
+//! The store's client library, used by workloads and the command line. It reports each command as
+//! definitely applied, definitely not applied, or unknown.
 //!
-//! Its first command opens a session; from then on each has the session's next number. While a
-//! command's time is not over it is sent again, to one node after the other, *with the same
-//! number*, and whichever attempt comes first is done: that is the point of sessions. After that
-//! only "unknown" is honest, and the next command has the next number. A late duplicate of the
-//! unknown one can then do no harm: if it comes before the next command, it is done, which
-//! "unknown" allows; if it comes after it, it is refused, for its number is older.
+//! The first command opens a session, and each command gets the session's next sequence number.
+//! Until its deadline, a command is retried on one node after another *with the same sequence
+//! number*, so only the first attempt to arrive is applied. After the deadline, the outcome is
+//! unknown, and the next command gets the next number. A late duplicate of the unknown command is
+//! harmless. If it arrives before the next command, it is applied, which "unknown" allows; if it
+//! arrives later, it is rejected as stale.
 //!
-//! A session that the cluster has forgotten is replaced if nothing can have been done under it that
-//! was not answered. One operation at a time; a crowd is many clients. Left out: pipelining.
+//! An evicted session is replaced transparently, unless an attempt with unknown outcome was sent
+//! under it. A client runs one operation at a time; use several clients for concurrency. Not
+//! supported: pipelining.
 
 use std::io;
 use std::time::Duration;
@@ -24,84 +25,84 @@ pub use crate::wire::Item;
 use crate::wire::{MAX_IDS, Reply, Request};
 pub use raft_driver::members::{Membership, Target};
 
-/// What became of a command.
+/// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is done.
+    /// The command was applied.
     Ok {
-        /// The log index at which it was done, the version of a value that it put. 0 for a transfer
-        /// of leadership, which is no command in the log.
+        /// The log index at which it was applied, which is also the version of the value that it
+        /// wrote. 0 for a leadership transfer, which has no log entry.
         version: u64,
     },
-    /// It is not done, and will not be: the key is not at the expected version.
+    /// The compare-and-set was not applied and never will be, because the key is not at the
+    /// expected version.
     Mismatch {
         /// The key's version when it was compared; 0 if there was no such key.
         version: u64,
     },
-    /// It is surely not done, and will not be.
+    /// The command was not applied and never will be, for the given reason.
     Fail(&'static str),
-    /// It may have been done, or may still be.
+    /// The command may have been applied, or may still be.
     Unknown,
 }
 
-/// What a read found.
+/// The result of [`Client::get`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
     /// The key's value.
     Value {
-        /// Its version.
+        /// The log index of the command that wrote the value.
         version: u64,
-        /// Who put it.
+        /// The id of the client that wrote the value.
         client: u64,
-        /// With which operation.
+        /// The writer's operation id.
         op: u64,
         /// The value.
         value: Bytes,
     },
     /// There is no such key.
     Missing,
-    /// No node answered in time.
+    /// The read timed out or was rejected, for the given reason.
     Fail(&'static str),
 }
 
-/// What a range found.
+/// The result of [`Client::range`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Listing {
-    /// Items in the order of their keys.
+    /// The items in the range.
     Items {
-        /// The items; those of one moment.
+        /// The items in key order, all read at the same point in time.
         items: Vec<Item>,
-        /// There are more behind the last one: the limit was reached, or the node's bound on
-        /// replies.
+        /// Whether more items follow the last one, because `limit` or the node's `max_range` was
+        /// reached.
         more: bool,
     },
-    /// No node answered in time.
+    /// The read timed out or was rejected, for the given reason.
     Fail(&'static str),
 }
 
-/// What a node says of itself.
+/// The status that a node reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Whom it follows; 0 nobody.
+    /// The id of the node's current leader, or 0 if it has none.
     pub leader: u64,
-    /// The last log index that went through its state machine as a command.
+    /// The log index of the last command that its state machine applied.
     pub index: u64,
     /// The hash of its state.
     pub hash: u64,
-    /// Its keys.
+    /// The number of keys.
     pub keys: u64,
 }
 
-/// Why there is no answer: nodes were met, but none that leads.
+/// Failure reason: some nodes replied, but no leader did.
 pub const LATE: &str = "no leader in time";
-/// Why there is no answer: not one node said a word.
+/// Failure reason: no node replied.
 pub const NOBODY: &str = "no node answered in time";
-/// Why there is no answer: a node named a leader that is not among the client's members.
-pub const STRANGERS: &str =
-    "the leader is not among the nodes that were to be asked; name its address, too";
+/// Failure reason: a node redirected to a leader that is not in the client's member list.
+pub const STRANGERS: &str = "the leader is not among the given members; add its address";
 const TOO_LONG: &str = "the key is too long";
 
-/// A client.
+/// A client of the store, with one connection and one session.
 pub struct Client {
     asker: Asker,
     id: u64,
@@ -111,12 +112,13 @@ pub struct Client {
 /// An open session.
 struct Session {
     id: u64,
-    /// The number of its last command.
+    /// The sequence number of the last command.
     sequence: u64,
 }
 
 impl Client {
-    /// A client with a number of its own. Nothing is dialled yet; numbers spread over the nodes.
+    /// Creates a client with a unique `id`, without connecting. The id selects the first node to
+    /// contact, which spreads clients over the nodes.
     ///
     /// # Panics
     /// If there are no members.
@@ -124,35 +126,35 @@ impl Client {
         Client { asker: Asker::new(host, members, id), id, session: None }
     }
 
-    /// A client that asks before each attempt how to go about it.
+    /// Sets a function that the client calls before each attempt to get its retry policy.
     pub fn behaving(mut self, ways: impl Fn() -> Manners + Send + Sync + 'static) -> Client {
         self.asker.ways = Some(Box::new(ways));
         self
     }
 
-    /// The client's number.
+    /// The client's id.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// Finds the leader and opens a session, which the first command would have to wait for otherwise. False
-    /// if that came to nothing; the first command tries again.
+    /// Finds the leader and opens a session, so that the first command does not have to. Returns
+    /// false on failure, in which case the first command tries again.
     pub async fn connect(&mut self, within: Duration) -> bool {
         let patience = self.asker.patience(within);
         self.next(patience).await.is_ok()
     }
 
-    /// Puts a value. `op` names the operation among this client's; the item keeps it.
+    /// Writes a value. `op` is the caller's id for this operation, and is stored with the value.
     pub async fn put(&mut self, key: &[u8], op: u64, value: Bytes, within: Duration) -> Outcome {
         self.command(Act::Put, key, op, value, within).await
     }
 
-    /// Deletes a key, which need not be there.
+    /// Deletes a key. Succeeds even if the key does not exist.
     pub async fn delete(&mut self, key: &[u8], op: u64, within: Duration) -> Outcome {
         self.command(Act::Delete, key, op, Bytes::new(), within).await
     }
 
-    /// Puts a value if the key is at version `expected`; 0: if there is no such key.
+    /// Writes a value if the key is at version `expected`. 0 means that the key must not exist.
     pub async fn compare_and_set(
         &mut self,
         key: &[u8],
@@ -164,7 +166,7 @@ impl Client {
         self.command(Act::CompareAndSet { expected }, key, op, value, within).await
     }
 
-    /// Reads a key; linearizable.
+    /// Reads a key. The read is linearizable.
     pub async fn get(&mut self, key: &[u8], within: Duration) -> Found {
         if key.len() > MAX_KEY {
             return Found::Missing;
@@ -178,12 +180,12 @@ impl Client {
             }
             Some(Reply::Missing) => Found::Missing,
             Some(Reply::Refused { rule }) => Found::Fail(rule.text()),
-            Some(_) => Found::Fail("an answer that makes no sense"),
+            Some(_) => Found::Fail("unexpected reply from the node"),
             None => Found::Fail(late(asked.met)),
         }
     }
 
-    /// Reads at most `limit` keys, from `from` on and before `to`, or to the end if `to` is empty;
+    /// Reads at most `limit` keys in `from..to`. An empty `to` means no upper bound. The read is
     /// linearizable.
     pub async fn range(&mut self, from: &[u8], to: &[u8], limit: u32, within: Duration) -> Listing {
         if from.len().max(to.len()) > MAX_KEY {
@@ -196,24 +198,24 @@ impl Client {
         match asked.reply {
             Some(Reply::Listing { items, more }) => Listing::Items { items, more },
             Some(Reply::Refused { rule }) => Listing::Fail(rule.text()),
-            Some(_) => Listing::Fail("an answer that makes no sense"),
+            Some(_) => Listing::Fail("unexpected reply from the node"),
             None => Listing::Fail(late(asked.met)),
         }
     }
 
-    /// Asks the node of that id about itself, once. `None` if it does not answer, and if another
-    /// node does.
+    /// Queries the status of the member `node`, without retries. Returns `None` if there is no
+    /// reply, or if a different member replies.
     pub async fn status(&mut self, node: u64, within: Duration) -> Option<Status> {
         let at = self.asker.members.all.iter().position(|m| m.id == node)?;
         let (me, status) = self.status_at(at, within).await.ok()?;
         (me == node).then_some(status)
     }
 
-    /// Asks the node at the address of the member at that position about itself, once: who it is,
-    /// whatever the client believed, and what it says. An error says why nobody answered.
+    /// Queries the node at the address of `members.all[at]`, without retries. Returns its status
+    /// and the member id that it reports, which may differ from the expected one.
     ///
     /// # Panics
-    /// If there are not so many members.
+    /// If `at` is out of range.
     pub async fn status_at(&mut self, at: usize, within: Duration) -> io::Result<(u64, Status)> {
         match self.asker.ask_node(at, &Request::Status, within).await? {
             Reply::Status { me, leader, index, hash, keys } => {
@@ -223,11 +225,11 @@ impl Client {
         }
     }
 
-    /// Asks the node at the address of the member at that position, once, where each member listens for
-    /// clients.
+    /// Fetches every member's client address from the node at the address of `members.all[at]`,
+    /// without retries.
     ///
     /// # Panics
-    /// If there are not so many members.
+    /// If `at` is out of range.
     pub async fn addresses_at(
         &mut self,
         at: usize,
@@ -245,26 +247,26 @@ impl Client {
         all.into_iter().map(read).collect()
     }
 
-    /// Lets the member of that id lead. Said to be done also if it led already, or if another than
-    /// `to` came to lead meanwhile.
+    /// Transfers leadership to the member `to`. Also succeeds if `to` is already the leader, or if
+    /// a different member became leader meanwhile.
     pub async fn transfer(&mut self, to: u64, within: Duration) -> Outcome {
         let patience = self.asker.patience(within);
         outcome(self.asker.ask(&Request::Transfer { to }, patience).await)
     }
 
-    /// Who belongs to the cluster, by the leader's knowledge. An error says why there is no answer.
+    /// Fetches the cluster's membership from the leader.
     pub async fn members(&mut self, within: Duration) -> Result<Membership, &'static str> {
         let patience = self.asker.patience(within);
         let asked = self.asker.ask(&Request::Members, patience).await;
         match asked.reply {
             Some(Reply::Members(members)) => Ok(members),
-            Some(_) => Err("an answer that makes no sense"),
+            Some(_) => Err("unexpected reply from the node"),
             None => Err(late(asked.met)),
         }
     }
 
-    /// Lets these hosts belong to the cluster, and no others; `Ok` once it is so, with the log index
-    /// since which it is. It may be asked for again: that is one change.
+    /// Changes the cluster's membership to `target`. Returns `Ok` once it is in effect, with the
+    /// log index of the change. The request is idempotent.
     pub async fn change(&mut self, target: Target, within: Duration) -> Outcome {
         if target.voters.len().max(target.learners.len()) > MAX_IDS {
             return Outcome::Fail("too many members");
@@ -305,8 +307,8 @@ impl Client {
         }
     }
 
-    /// The session, opened if need be, and the number of its next command. An attempt to open one
-    /// that got lost may have left a session that nobody uses, until others make it go.
+    /// Returns the session id and the next sequence number, opening a session if needed. A lost
+    /// attempt to open one may leave an unused session behind until it is evicted.
     async fn next(&mut self, patience: Patience) -> Result<(u64, u64), &'static str> {
         let session = match &mut self.session {
             Some(session) => session,
@@ -323,8 +325,9 @@ impl Client {
     }
 }
 
-/// What a command's answer means. A refusal is about the attempt that it answers; what became of
-/// one that got lost before, only "done" and "mismatch" tell, which the session remembers.
+/// Converts the result of a request into the command's outcome. A rejection covers only its own
+/// attempt. If an earlier attempt has an unknown outcome, only `Done` and `Mismatch` are
+/// conclusive, because the session stores them.
 fn outcome(asked: Asked) -> Outcome {
     match asked.reply {
         Some(Reply::Done { version }) => Outcome::Ok { version },
@@ -332,13 +335,13 @@ fn outcome(asked: Asked) -> Outcome {
         _ if asked.lost => Outcome::Unknown,
         Some(Reply::Refused { rule }) => Outcome::Fail(rule.text()),
         None => Outcome::Fail(late(asked.met)),
-        // An older number than the cluster knows, or another request's answer: neither is expected,
-        // and neither says that nothing was done.
+        // A stale sequence number, or a reply of the wrong type. Neither is expected, and neither
+        // proves that the command was not applied.
         Some(_) => Outcome::Unknown,
     }
 }
 
-/// Why there is no answer.
+/// Returns the failure reason for a request that got no definite reply.
 fn late(met: Met) -> &'static str {
     match met {
         Met::Nobody => NOBODY,
@@ -353,7 +356,7 @@ mod tests {
     use crate::wire::Rule;
 
     #[test]
-    fn only_a_definite_answer_is_believed() {
+    fn outcome_is_unknown_without_a_definite_reply() {
         let told = |reply, lost| outcome(Asked { reply, lost, met: Met::Nodes });
         assert_eq!(told(Some(Reply::Done { version: 3 }), true), Outcome::Ok { version: 3 });
         let mismatch = Outcome::Mismatch { version: 0 };

@@ -1,47 +1,47 @@
-//! What lies in the log: the opening of a session, or a command of one. The header is the entry's
-//! context and small; the value is the entry's body and is not copied. What the state machine
-//! answers is as small, and is what a session remembers.
+//! The encoding of the store's log entries, which either open a session or hold one of its
+//! commands. The small header is the entry's context. The value is the entry's body, and is not
+//! copied. The state machine's result is also small, and is stored in the session.
 //!
 //! ```text
-//! 1 open             kind u8, limit of sessions u64
-//! 2 put              kind u8, session, sequence, client, op u64, crc of what the table keeps u32, key
+//! 1 open             kind u8, session limit u64
+//! 2 put              kind u8, session, sequence, client, op u64, crc of the stored bytes u32, key
 //! 3 delete           the same; the value is empty
-//! 4 compare and set  the same, but before the key the version that is expected u64
-//!   16 more          the body is the value's base64
-//!   32 more          the body is an LZ4 block; after the crc the value's length u32
-//! answer             kind u8, version u64
+//! 4 compare and set  the same, with the expected version u64 before the key
+//!   flag 16          the body is the value in base64
+//!   flag 32          the body is an LZ4 block; the value's length u32 follows the crc
+//! result             kind u8, version u64
 //! ```
-//! What is released stays as it is: a command with more to say gets a kind of its own, and a node that
-//! does not know it ends over it.
+//! Released encodings never change. A command that needs more fields gets a new kind, and a node
+//! exits if it does not know a kind.
 
 use bytes::{BufMut, Bytes};
 use raft_driver::rope::Numbers;
 
 use crate::encoding::Form;
 
-/// Longest key.
+/// Maximum key length in bytes.
 pub(crate) const MAX_KEY: usize = 1024;
 
-/// The bits of a kind that say what is done, and those that say what the body is.
+/// The low bits of the kind byte hold the action, and the high bits the body's format.
 const ACTS: u8 = 0x0f;
 const TEXT: u8 = 0x10;
 const BLOCK: u8 = 0x20;
 
-/// Whose command it is.
+/// Identifies a command and the client that sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct By {
     /// The log index at which the session was opened.
     pub(crate) session: u64,
-    /// Rises by the command within the session, from 1; a repetition has the number again.
+    /// The command's sequence number in the session, starting at 1. A retry has the same number.
     pub(crate) sequence: u64,
-    /// The client's number for itself, which the item keeps.
+    /// The client's id, which is stored with the value.
     pub(crate) client: u64,
-    /// The client's number for the operation, which the item keeps.
+    /// The client's operation id, which is stored with the value.
     pub(crate) op: u64,
 }
 
 impl By {
-    /// Its length in bytes.
+    /// The encoded length in bytes.
     pub(crate) const LEN: usize = 32;
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -57,29 +57,30 @@ impl By {
     }
 }
 
-/// What is to be done to a key.
+/// The change that a command makes to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Act {
     Put,
     Delete,
-    /// A put that is done only if the key is at this version; 0 if there must be no such key.
+    /// A put that is applied only if the key is at version `expected`. 0 means that the key must
+    /// not exist.
     CompareAndSet {
         expected: u64,
     },
 }
 
-/// An entry's header.
+/// The header of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
-    /// Opens a session whose id is the entry's index. `limit` is how many there may be from here
-    /// on: the opener's setting travels with the entry, so that all nodes evict alike.
+    /// Opens a session whose id is the entry's index. `limit` is the proposer's `max_sessions`. It
+    /// is part of the entry so that all nodes evict the same sessions.
     Open { limit: u64 },
     Do {
         by: By,
         act: Act,
-        /// What the entry's body is.
+        /// The format of the entry's body.
         form: Form,
-        /// Of what the table keeps.
+        /// The CRC of the bytes that the table stores.
         crc: u32,
         key: Bytes,
     },
@@ -118,22 +119,22 @@ impl Command {
         out
     }
 
-    /// The command in a context; `None` if this version knows none like it.
+    /// Decodes an entry's context. Returns `None` if this version does not know the command.
     pub(crate) fn decode(context: &[u8]) -> Option<Command> {
         let (mut command, rest) = Command::head(context)?;
         if let Command::Do { key, .. } = &mut command {
-            // A key of a few bytes must not keep the whole of a frame's buffer.
+            // Copy the key, so that it does not keep the whole message buffer alive.
             *key = Bytes::copy_from_slice(rest);
         }
         Some(command)
     }
 
-    /// Whether this version knows what the context says.
+    /// Returns whether this version can decode the command in `context`.
     pub(crate) fn is_known(context: &[u8]) -> bool {
         Command::head(context).is_some()
     }
 
-    /// The command without its key, and the key.
+    /// Decodes the command except for its key, and returns the key as a borrowed slice.
     fn head(context: &[u8]) -> Option<(Command, &[u8])> {
         let mut n = Numbers(context);
         let kind = n.u8()?;
@@ -160,25 +161,25 @@ impl Command {
     }
 }
 
-/// What the state machine answers.
+/// The state machine's result for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// The session is open.
+    /// The session was opened.
     Opened,
-    /// It is done, as this version: the index at which it was done first.
+    /// Applied. `version` is the log index at which the command was first applied.
     Done { version: u64 },
-    /// It is not done, for the key is at this version, 0 if there is none.
+    /// Not applied: the key is at `version`, or does not exist if that is 0.
     Mismatch { version: u64 },
-    /// It is not done: there is no such session.
+    /// Not applied: there is no such session.
     NoSession,
-    /// It is not done: the session has gone on to a later command.
+    /// Not applied: the session has already seen a later command.
     Stale,
-    /// It is not done: it is no command.
+    /// Not applied: the entry's body is malformed.
     Refused,
 }
 
 impl Answer {
-    /// Its length in bytes.
+    /// The encoded length in bytes.
     pub(crate) const LEN: usize = 9;
 
     pub(crate) fn encode(self) -> [u8; Answer::LEN] {
@@ -249,7 +250,7 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn commands_and_answers_arrive(command in command(), version in any::<u64>()) {
+        fn commands_and_results_round_trip(command in command(), version in any::<u64>()) {
             prop_assert_eq!(Command::decode(&command.encode()), Some(command));
             for answer in [
                 Answer::Opened,
@@ -274,7 +275,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_a_later_version_may_say_is_not_known() {
+    fn commands_of_later_versions_are_unknown() {
         let open = Command::Open { limit: 3 }.encode();
         let by = By { session: 1, sequence: 1, client: 1, op: 1 };
         let key = Bytes::new();
@@ -288,7 +289,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_key_too_long_is_no_command() {
+    fn command_with_oversized_key_does_not_decode() {
         let by = By { session: 1, sequence: 1, client: 1, op: 1 };
         let key = Bytes::from(vec![7; MAX_KEY + 1]);
         let long = Command::Do { by, act: Act::Put, form: Form::Plain, crc: 0, key };

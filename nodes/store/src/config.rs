@@ -1,78 +1,84 @@
-//! The store's settings beside those of consensus, with which they are one flat list of keys. Most choose
-//! between mechanisms that stores are known to have; the defaults keep every promise.
-//! Left out: settings per key.
+//! The store's settings, which form one flat list of keys with the Raft settings. Most of them
+//! choose between mechanisms found in real stores. The defaults uphold all guarantees. Not
+//! supported: per-key settings.
 
 use std::time::Duration;
 
 use host::unit::Size;
 
 host::settings! {
-    /// How values lie in the log.
+    /// How values are encoded in the log.
     pub enum Encoding { Raw = "raw", Json = "json", Lz4 = "lz4" }
 
     /// How commands are proposed.
     pub enum Writes { Direct = "direct", Batched = "batched" }
 
-    /// Where values are.
+    /// Where values are stored.
     pub enum Table { Memory = "memory", Pages = "pages" }
 
-    /// Where the values that go through are held.
+    /// How buffers for values in transit are allocated.
     pub enum Buffers { Pooled = "pooled", Fresh = "fresh" }
 
-    /// What text is in memory.
+    /// The in-memory encoding of strings.
     pub enum Strings { Utf8 = "utf8", Utf16 = "utf16" }
 
-    /// When a stop closes the table.
+    /// When a graceful shutdown closes the table.
     pub enum Close { Drains = "drains", AtOnce = "at_once" }
 
-    /// What the store adds to consensus.
+    /// The store's settings, other than those of Raft.
     pub struct Own {
-        /// Longest value that a client may put.
+        /// Maximum size of a value.
         max_value: Size = "2MB", "1B..16MiB";
-        /// Requests of one connection that may be under way; more are answered `busy`.
+        /// Maximum outstanding requests per connection; further requests get the reply `busy`.
         max_requests: u64 = "1024", "1..1000000";
-        /// Bytes of a reply to a range; a single longer item still goes.
+        /// Maximum size of the reply to a range read; a single larger item is still returned.
         max_range: Size = "1MB", "1KB..16MiB";
-        /// Connections of clients at a time; more are closed at once.
+        /// Maximum number of client connections; further connections are closed immediately.
         max_clients: u64 = "1024", "1..100000";
-        /// A connection on which no request arrives for so long is closed.
+        /// A connection is closed if no request arrives for this long.
         idle_timeout: Duration = "60s", "1ms..24h";
-        /// Sessions of clients at a time; the least recently used makes room. The node that opens
-        /// one decides for all.
+        /// Maximum number of client sessions; the least recently used one is evicted. The setting
+        /// of the node that opens a session applies on all nodes.
         max_sessions: u64 = "10000", "1..1000000";
-        /// Keys that a new cluster has from the start, `!0` and so on: nobody wrote them, and they weigh in
-        /// memory and snapshots as others do. All hosts need the same.
+        /// The number of keys (`!0`, `!1`, ...) that a new cluster is preloaded with. They count
+        /// towards memory and snapshots like other keys. Must be the same on all hosts.
         starts_with: u64 = "0", "0..10000000";
-        /// The size of each of their values.
+        /// The value size of the keys preloaded by `starts_with`.
         starts_with_value: Size = "1KB", "0B..16MiB";
-        /// How values lie in the log: as they came, as base64, which is decoded when it is applied,
-        /// or compressed, which they stay in table and snapshots.
+        /// How values are encoded in the log: unchanged (`raw`), as base64 that is decoded when
+        /// applied (`json`), or compressed (`lz4`). Compressed values stay compressed in the table
+        /// and in snapshots.
         encoding: Encoding = "raw";
-        /// Each command is proposed as it comes, or one loop proposes batches of them.
+        /// Whether each command is proposed on arrival (`direct`), or a single loop proposes them
+        /// in batches (`batched`).
         writes: Writes = "direct";
-        /// The most commands of a batch.
+        /// Maximum number of commands in a batch.
         batch_count: u64 = "50", "1..100000";
-        /// The most bytes of values in a batch; a single longer one still goes.
+        /// Maximum total size of the values in a batch; a single larger value is still proposed.
         batch_bytes: Size = "4MiB", "1B..1GiB";
-        /// How long after its first command a batch waits for more.
+        /// How long a batch waits for more commands after its first one.
         batch_linger: Duration = "1ms", "0ns..10s";
-        /// Batches that may be under way at a time.
+        /// Maximum number of batches in flight.
         batches_in_flight: u64 = "1", "1..1000";
-        /// A batch that is not applied after so long is given up: its clients are told that its
+        /// How long a batch may take to be applied. After that, its clients get the reply that the
         /// outcome is unknown.
         replicate_timeout: Duration = "10s", "1ms..1h";
-        /// Values are held in memory alone, or also written to pages on disk when they are applied.
+        /// Whether values are kept only in memory (`memory`), or also written to pages on disk when
+        /// applied (`pages`).
         table: Table = "memory";
-        /// One buffer is used again and again for the values that go through, or each use allocates.
+        /// Whether values in transit reuse one buffer (`pooled`), or each step allocates a new one
+        /// (`fresh`).
         buffers: Buffers = "pooled";
-        /// What a value weighs in memory while a node works on it: its bytes, or two for each, as text
-        /// does in runtimes whose strings are UTF-16.
+        /// The in-memory encoding of a value while a node processes it. `utf16` doubles its size,
+        /// as in runtimes with UTF-16 strings.
         strings: Strings = "utf8";
-        /// How often the node has its garbage collected if it holds more than `collect_above`; 0 never.
+        /// How often the node forces a garbage collection if it uses more than `collect_above`; 0
+        /// means never.
         collect_every: Duration = "0ns", "0ns..24h";
-        /// Bytes that a node may hold before `collect_every` collects.
+        /// The memory use above which `collect_every` forces a garbage collection.
         collect_above: Size = "500MB", "0B..1TiB";
-        /// On a graceful stop the table is closed after the last command was applied, or at once.
+        /// Whether a graceful shutdown closes the table after the last command is applied
+        /// (`drains`), or immediately (`at_once`).
         close: Close = "drains";
     }
 }
@@ -88,7 +94,7 @@ mod tests {
     use host::settings::Settings;
 
     #[test]
-    fn both_lists_are_one_without_repetition() {
+    fn store_and_raft_settings_form_one_list_without_duplicates() {
         let mut config = Config::default();
         config.set("heartbeat", "50ms").unwrap();
         config.set("max_value", "1MB").unwrap();

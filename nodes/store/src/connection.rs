@@ -1,11 +1,12 @@
-//! One client's connection to a node. Two tasks: one reads requests and starts them, one sends the
-//! replies that have gathered. A request costs no task and no channel of its own: its outcome is a
-//! reply pushed into the connection's outbox.
+//! The server side of a client connection. One task reads and starts requests, and another sends
+//! the queued replies. A request needs no task or channel: its reply is pushed into the
+//! connection's outbox.
 //!
-//! A client that is broken or hostile costs no more than its connection: a frame that is no request
-//! ends it at once, so does silence beyond `idle_timeout`; requests whose replies have not left are
-//! counted, beyond `max_requests` they are answered `busy`, and who goes on asking without reading
-//! is cut off at twice as many. Left out: limits on bytes, for the replies share the table's own.
+//! A broken or hostile client affects only its own connection. A malformed message closes it
+//! immediately, as does being idle for `idle_timeout`. Requests count as outstanding until their
+//! reply is sent. Above `max_requests` they get the reply `busy`, and at twice that number the
+//! connection is closed. There is no limit on bytes, because replies share their values with the
+//! table.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -20,39 +21,39 @@ use crate::wire::{Reply, Request, decode_request, encode_reply};
 
 const CLIENT: Class = Class("client");
 
-/// How far a connection is from its end.
+/// The state of a connection's shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     #[default]
     Open,
-    /// What has gathered still leaves.
+    /// The queued replies are still sent, and then the connection closes.
     Finishing,
-    /// Nothing leaves any more.
+    /// No more replies are sent.
     Closed,
 }
 
 #[derive(Default)]
 struct Gathered {
     replies: VecDeque<(u64, Reply)>,
-    /// Requests whose reply has not left.
+    /// The number of requests whose reply has not been sent.
     waiting: u64,
     waker: Option<Waker>,
     stage: Stage,
 }
 
-/// Replies on their way to one client.
+/// The queue of replies to one client.
 #[derive(Clone, Default)]
 pub(crate) struct Outbox(Arc<Mutex<Gathered>>);
 
 impl Outbox {
-    /// Counts a request; says how many there were.
+    /// Counts a new request, and returns how many were outstanding before it.
     fn admit(&self) -> u64 {
         let mut state = self.0.lock();
         state.waiting += 1;
         state.waiting - 1
     }
 
-    /// The reply to a request.
+    /// Queues the reply to request `id`, unless the connection is closed.
     pub(crate) fn push(&self, id: u64, reply: Reply) {
         let mut state = self.0.lock();
         if state.stage != Stage::Closed {
@@ -61,7 +62,7 @@ impl Outbox {
         }
     }
 
-    /// Lets what has gathered leave, then ends the connection.
+    /// Closes the connection after the queued replies have been sent.
     pub(crate) fn finish(&self) {
         let mut state = self.0.lock();
         if state.stage == Stage::Open {
@@ -70,7 +71,7 @@ impl Outbox {
         }
     }
 
-    /// Ends the connection.
+    /// Closes the connection and discards the queued replies.
     pub(crate) fn close(&self) {
         let mut state = self.0.lock();
         state.stage = Stage::Closed;
@@ -78,7 +79,7 @@ impl Outbox {
         wake(state);
     }
 
-    /// The next reply; `None` at the end.
+    /// Polls for the next reply. Returns `None` when the connection should close.
     fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<(u64, Reply)>> {
         let mut state = self.0.lock();
         match state.replies.pop_front() {
@@ -100,13 +101,13 @@ impl Outbox {
         Poll::Pending
     }
 
-    /// The replies that wait to leave.
+    /// Removes and returns the queued replies.
     #[cfg(test)]
     pub(crate) fn gathered(&self) -> Vec<(u64, Reply)> {
         self.0.lock().replies.drain(..).collect()
     }
 
-    /// A reply has left.
+    /// Records that a reply has been sent.
     fn left(&self) {
         self.0.lock().waiting -= 1;
     }
@@ -120,16 +121,17 @@ fn wake(mut state: MutexGuard<'_, Gathered>) {
     }
 }
 
-/// What one connection may cost.
+/// The resource limits of one connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// Requests whose reply has not left; more are answered `busy`.
+    /// Maximum outstanding requests; further requests get the reply `busy`.
     pub(crate) requests: u64,
-    /// How long it may be without a request.
+    /// The idle timeout.
     pub(crate) idle: Duration,
 }
 
-/// Reads requests and starts them by `serve`, until the client goes or breaks the rules.
+/// Reads requests and passes them to `serve`, until the client disconnects, exceeds a limit or
+/// sends a malformed message.
 pub(crate) async fn receive(
     host: Host,
     mut rx: Receiver,
@@ -138,7 +140,7 @@ pub(crate) async fn receive(
     serve: impl Fn(&Outbox, u64, Request),
 ) {
     let clock = host.clock();
-    // Set anew for each frame; an alarm that is only put off costs nothing.
+    // Reset for each message. Postponing an alarm is free.
     let mut alarm = clock.alarm();
     loop {
         alarm.set(clock.now() + limits.idle);
@@ -160,12 +162,13 @@ pub(crate) async fn receive(
     outbox.close();
 }
 
-/// Sends replies until the connection breaks or the outbox ends. Whether it ended in order.
+/// Sends replies until the connection fails or the outbox is closed. Returns whether the connection
+/// was closed gracefully.
 pub(crate) async fn reply(mut tx: Sender, outbox: Outbox) -> bool {
     while let Some((id, reply)) = poll_fn(|cx| outbox.poll_next(cx)).await {
         let frame = encode_reply(id, &reply);
         let mut send = pin!(tx.send(CLIENT, frame));
-        // A client that does not read must not hold the task beyond the connection's end.
+        // A client that does not read must not block this task after the connection is closed.
         let sent = poll_fn(|cx| match send.as_mut().poll(cx) {
             Poll::Ready(sent) => Poll::Ready(sent.is_ok()),
             Poll::Pending => outbox.poll_closed(cx).map(|()| false),
@@ -194,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_gathered_leaves_before_the_end() {
+    fn finish_sends_queued_replies_first() {
         let outbox = Outbox::default();
         assert_eq!(next(&outbox), Poll::Pending);
         outbox.push(7, Reply::Missing);
@@ -204,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_leaves_after_the_end() {
+    fn nothing_is_sent_after_close() {
         let outbox = Outbox::default();
         outbox.push(7, Reply::Missing);
         outbox.close();
@@ -215,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_counts_until_its_reply_has_left() {
+    fn request_is_outstanding_until_its_reply_is_sent() {
         let outbox = Outbox::default();
         assert_eq!((outbox.admit(), outbox.admit()), (0, 1));
         outbox.push(1, Reply::Busy);

@@ -1,14 +1,13 @@
-//! How the value of a command lies in the log: as it came, as the base64 text that a JSON document
-//! would hold, or compressed as one LZ4 block. Text is decoded when it is applied, so the table and
-//! its snapshots hold what the client put; a block is made once, by whoever proposes it, and stays
-//! one in log, table and snapshot until somebody reads it. A value that compression does not make
-//! smaller stays as it came.
+//! The encodings of a value in the log: raw, base64 as in a JSON document, or one LZ4 block. Base64
+//! is decoded when the command is applied, so the table and its snapshots hold the original value.
+//! An LZ4 block is created once by the proposer, and stays compressed in the log, the table and
+//! snapshots until a client reads it. A value that compression does not shrink stays raw.
 //!
-//! A block states how long its value is. That is believed only within two bounds, before anything is
-//! allocated: the greatest `max_value` that can be set, and what a block of its length can hold at
-//! all. Both are constants, because every node must judge an entry alike. Left out: the rest of the
-//! document around the value (keys and numbers are in the command's header), dictionaries, streams of
-//! blocks. Source: the report `confman_insights`, insight 12; the LZ4 block format.
+//! The declared length of a compressed value is checked against two limits before anything is
+//! allocated: the highest allowed `max_value`, and the most that a block of that size can expand
+//! to. Both are constants, because all nodes must accept or reject the same entries. Not modelled:
+//! the rest of the JSON document (keys and numbers are in the command's header), dictionaries,
+//! multi-block streams. Sources: the report `confman_insights`, insight 12; the LZ4 block format.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -16,32 +15,32 @@ use bytes::Bytes;
 
 use crate::config::Encoding;
 
-/// The longest value there can be: the greatest `max_value`.
+/// The highest allowed `max_value`, and so the size limit of any value.
 pub(crate) const LONGEST: u32 = 16 << 20;
 
-/// What the body of a command is.
+/// The format of a command's body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// The value.
+    /// The raw value.
     #[default]
     Plain,
     /// The value in base64.
     Text,
-    /// A compressed value, which is so long.
+    /// An LZ4 block that decompresses to `raw` bytes.
     Block { raw: u32 },
 }
 
-/// A value as it goes into the log.
+/// A value encoded for the log.
 pub(crate) struct Encoded {
     pub(crate) form: Form,
     pub(crate) body: Bytes,
-    /// Of the body.
+    /// The CRC of `body`.
     pub(crate) body_crc: u32,
-    /// Of what the table will keep.
+    /// The CRC of the bytes that the table will store.
     pub(crate) kept_crc: u32,
 }
 
-/// Encodes a value; one that is empty is encoded already.
+/// Encodes a value. An empty value stays raw.
 pub(crate) fn encode(encoding: Encoding, value: Bytes) -> Encoded {
     match encoding {
         Encoding::Json if !value.is_empty() => {
@@ -56,7 +55,7 @@ pub(crate) fn encode(encoding: Encoding, value: Bytes) -> Encoded {
                 return plain(value);
             }
             let raw = value.len() as u32;
-            // The compressor's buffer is as long as an incompressible value would need.
+            // Copy the block, because the compressor's buffer is sized for incompressible input.
             let body = Bytes::copy_from_slice(&block);
             let crc = host::crc::of(&body);
             Encoded { form: Form::Block { raw }, body, body_crc: crc, kept_crc: crc }
@@ -70,13 +69,13 @@ fn plain(value: Bytes) -> Encoded {
     Encoded { form: Form::Plain, body: value, body_crc: crc, kept_crc: crc }
 }
 
-/// Whether a block of this length can hold a value of that one: a byte of a block adds at most 255
-/// to it.
+/// Returns whether an LZ4 block of `block` bytes can decompress to `raw` bytes. Each input byte
+/// yields at most 255 output bytes.
 pub(crate) fn is_plausible(block: usize, raw: u32) -> bool {
     raw > 0 && raw <= LONGEST && u64::from(raw) <= 255 * block as u64
 }
 
-/// The value in a block; `None` if it is none of that length.
+/// Decompresses a block. Returns `None` if it is invalid or does not yield exactly `raw` bytes.
 pub(crate) fn unpack(block: &[u8], raw: u32) -> Option<Bytes> {
     if !is_plausible(block.len(), raw) {
         return None;
@@ -85,12 +84,12 @@ pub(crate) fn unpack(block: &[u8], raw: u32) -> Option<Bytes> {
     (value.len() == raw as usize).then(|| value.into())
 }
 
-/// Base64 with padding, as RFC 4648 has it.
+/// Encodes a value as padded base64 (RFC 4648).
 pub(crate) fn to_text(value: &[u8]) -> Vec<u8> {
     STANDARD.encode(value).into_bytes()
 }
 
-/// The value of a text; `None` unless `to_text` makes exactly this of it.
+/// Decodes base64. Returns `None` unless `text` is exactly what `to_base64` produces.
 pub(crate) fn from_text(text: &[u8]) -> Option<Bytes> {
     STANDARD.decode(text).ok().map(Bytes::from)
 }
@@ -100,7 +99,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// The value that an encoded one stands for.
+    /// Decodes an encoded value.
     fn decoded(encoded: &Encoded) -> Option<Bytes> {
         match encoded.form {
             Form::Plain => Some(encoded.body.clone()),
@@ -110,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_those_of_the_standard() {
+    fn base64_follows_rfc_4648() {
         let pairs =
             [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("fooba", "Zm9vYmE=")];
         for (value, text) in pairs {
@@ -123,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_lies_about_its_length_allocates_nothing() {
+    fn block_with_wrong_declared_length_is_rejected() {
         let block = lz4_flex::block::compress(&[7; 10_000]);
         assert_eq!(unpack(&block, 10_000).unwrap(), vec![7; 10_000]);
         for raw in [0, 9_999, 10_001, LONGEST, LONGEST + 1, u32::MAX] {
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_does_not_shrink_stays_as_it_came() {
+    fn incompressible_value_stays_raw() {
         let noise: Vec<u8> =
             (0..2000_u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
         let encoded = encode(Encoding::Lz4, Bytes::from(b"abc".to_vec()));
@@ -144,7 +143,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_encoded_is_decoded(
+        fn encodings_round_trip(
             value in prop::collection::vec(any::<u8>(), 0..300), times in 1usize..40,
         ) {
             let value = Bytes::from(value.repeat(times));
@@ -159,7 +158,7 @@ mod tests {
         }
 
         #[test]
-        fn hostile_blocks_and_texts_are_nothing_or_what_they_say(
+        fn arbitrary_input_is_rejected_or_decodes_consistently(
             bytes in prop::collection::vec(any::<u8>(), 0..400), raw in any::<u32>(), small in 0u32..2000,
         ) {
             for raw in [raw, small] {
@@ -174,7 +173,7 @@ mod tests {
         }
 
         #[test]
-        fn a_damaged_block_never_grows(at in any::<usize>(), with in any::<u8>(), len in 1usize..3000) {
+        fn corrupt_block_never_exceeds_its_declared_length(at in any::<usize>(), with in any::<u8>(), len in 1usize..3000) {
             let mut block = lz4_flex::block::compress(&b"ABCDEFG".repeat(len));
             let at = at % block.len();
             block[at] = with;

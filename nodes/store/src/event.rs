@@ -1,58 +1,57 @@
-//! What the store says beside what its consensus says.
-//! Elections, log and snapshots are told by the Raft driver's events; here is only what clients can notice,
-//! and of that only what no other event implies.
+//! The store's events. Elections, the log and snapshots are covered by the Raft driver's events.
+//! These cover only behaviour that clients can observe and that no other event implies.
 
 host::events! {
-    /// A fact about a store node.
+    /// An event of a store node.
     pub enum StoreEvent: "store" {
-        /// Clients can connect.
+        /// The node started accepting clients.
         Serving = "serving" {
-            /// Keys that the snapshot brought.
+            /// The number of keys restored from the snapshot.
             keys: u64,
-        } => Detail, "serves clients, {keys} keys from its snapshot";
-        /// A client's command took effect in this node's state machine.
+        } => Detail, "serving clients, {keys} keys restored from snapshot";
+        /// This node's state machine applied a client's command.
         Done = "command_done" {
             /// The client's session: the log index at which it was opened.
             session: u64,
-            /// The operation, counted by the session.
+            /// The command's sequence number in the session.
             op: u64,
             /// The log index of the command.
             index: u64,
-        } => Fine, "did op {op} of session {session} at {index}";
-        /// A client's command was there before: it was answered again and not done again.
+        } => Fine, "applied op {op} of session {session} at index {index}";
+        /// A duplicate command got its stored result and was not applied again.
         Repeated = "command_repeated" {
             /// The client's session.
             session: u64,
-            /// The operation.
+            /// The command's sequence number in the session.
             op: u64,
-            /// The log index of the repetition.
+            /// The log index of the duplicate.
             index: u64,
-        } => Fine, "answered op {op} of session {session} again at {index}";
+        } => Fine, "skipped duplicate op {op} of session {session} at index {index}";
         /// A value was encoded for the log.
         Encoded = "command_encoded" {
-            /// Bytes that the client sent.
+            /// The size of the value that the client sent, in bytes.
             raw: u64,
-            /// Bytes that the log gets.
+            /// The encoded size in bytes.
             body: u64,
-        } => Fine, "encoded {raw} bytes as {body}";
+        } => Fine, "encoded {raw} bytes into {body} bytes";
         /// A batch of commands was proposed.
         Batched = "batch_proposed" {
-            /// How many.
+            /// The number of commands.
             commands: u64,
-            /// Bytes of their values.
+            /// The total size of their values in bytes.
             bytes: u64,
-        } => Fine, "proposes {commands} commands of {bytes} bytes";
-        /// A batch was not applied in time; its clients were told that its outcome is unknown.
+        } => Fine, "proposed a batch of {}, {bytes} bytes", host::human::counted(*commands, "commands");
+        /// A batch timed out, and its remaining commands were reported to their clients as unknown.
         BatchGivenUp = "batch_given_up" {
-            /// Commands of the batch whose outcome is unknown.
+            /// The number of commands whose outcome is unknown.
             commands: u64,
-        } => Story, "gave up {commands} commands of a batch, outcome unknown";
-        /// The table's files find no room on the disk; nothing is applied until there is some.
-        TableWaits = "table_waits" => Story, "no room for the table";
-        /// A command was being applied while the table had been closed already.
+        } => Story, "batch timed out, outcome of {} unknown", host::human::counted(*commands, "commands");
+        /// The disk is too full for the table's files. Nothing is applied until space is available.
+        TableWaits = "table_waits" => Story, "table write blocked, disk full";
+        /// A command was being applied after the table had been closed.
         AppliedAfterClose = "applied_after_close" {
             /// The log index of the command.
             index: u64,
-        } => Story, "the table was closed before {index} was applied";
+        } => Story, "table closed before entry {index} was applied";
     }
 }

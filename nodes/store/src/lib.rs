@@ -1,11 +1,11 @@
-//! A replicated configuration store: keys with values of a kilobyte to some megabytes, behind one
-//! Raft group: put, delete, compare-and-set, get and range. Commands answer when the state machine
-//! has done them, reads when the leader has asked a majority or holds a lease, so both are
-//! linearizable; a node that does not lead says who does. A command is done once however often its
-//! client sends it: see `session`.
+//! A replicated configuration store on one Raft group, for values of a kilobyte to a few megabytes.
+//! It supports put, delete, compare-and-set, get and range. A command is acknowledged after the
+//! state machine has applied it, and a read is served after the leader has confirmed its leadership
+//! with a majority or under a lease, so both are linearizable. Other nodes redirect clients to the
+//! leader. A retried command is applied only once: see `session`.
 //!
-//! [`run`] is the node, called at each boot; [`client::Client`] talks to it. Left out: watches,
-//! transactions over several keys.
+//! [`run`] runs a node and is called at each boot; [`client::Client`] is its client. Not supported:
+//! watches, multi-key transactions.
 
 mod ask;
 mod batch;
@@ -27,12 +27,13 @@ mod wire;
 
 pub use config::{Config, Own};
 
-/// Deliberate defects that checks must catch, each with what it does: consensus' and the store's.
+/// The names and descriptions of the bugs that can be injected into the store and its Raft driver
+/// to test the checks.
 pub const PLANTS: &[(&str, &str)] = &host::joined::<
     { raft_driver::PLANTS.len() + plants::PLANTS.len() },
 >(raft_driver::PLANTS, plants::PLANTS);
 
-/// Every event that a store node records, by word.
+/// The names of all events that a store node emits.
 pub const EVENTS: &[&[&str]] = &[raft_driver::event::RaftEvent::WORDS, event::StoreEvent::WORDS];
 
 pub use server::run;

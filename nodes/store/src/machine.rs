@@ -1,15 +1,16 @@
-//! The table as the state machine that consensus drives, and what applying a command costs beside the
-//! change in memory: decoding a value that lies encoded in the log, writing it to the table's own
-//! pages. That is done after each batch of entries, on the apply thread, before anybody is answered.
-//! A table that lives in memory, of values that lie in the log as they came, has no such upkeep.
+//! The table as a Raft state machine, and the deferred work of applying a command: decoding an
+//! encoded value, and writing it to the table's pages on disk. That work runs on the apply thread
+//! after each batch of entries, before any client gets a reply. An in-memory table with raw values
+//! has none.
 //!
-//! On a graceful stop a table can be closed at once, which is a defect that systems have whose parts
-//! are closed by somebody who does not ask what still uses them: a command that is applied then ends
-//! consensus with an error, before it has drained. The command did take effect, and so it will after
-//! the next boot, but nobody was told. The process was asked to end and does, as one whose runtime logs
-//! such an error on its way out.
-//! Left out: prices; they are the profile's, by the kinds `table_write`, `table_read`
-//! (all values, before a snapshot of a table on pages) and `command_decode`.
+//! With `close = "at_once"`, a graceful shutdown closes the table immediately. This models a common
+//! bug in which a component is closed while still in use. A command applied after that stops Raft
+//! with an error before it has drained. The command did take effect, and will again after the next
+//! boot, but its client gets no reply. The process still exits as requested, like one whose runtime
+//! logs such an error during shutdown.
+//!
+//! The CPU costs are in the profile, under `table_write`, `table_read` (all values, before a
+//! snapshot of an on-disk table) and `command_decode`.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,21 +30,21 @@ use crate::pages::Pages;
 use crate::plants::Plants;
 use crate::table::{Item, Outcome, Table};
 
-/// The table, shared between the state machine and those who read it.
+/// The table, shared between the state machine and readers.
 #[derive(Clone)]
 pub(crate) struct SharedTable {
     host: Host,
     table: Arc<Mutex<Table>>,
     pub(crate) buffers: Buffers,
     upkeep: Option<Arc<Upkeep>>,
-    /// Whether the values are in memory, and not on disk alone.
+    /// Whether the values count as being in memory, rather than only on disk.
     in_memory: bool,
-    /// Whether values go into snapshots as the blocks that they are kept as.
+    /// Whether values are written to snapshots as their stored LZ4 blocks.
     packs: bool,
 }
 
 impl SharedTable {
-    /// The table of a new cluster; its files, if it has any, are begun afresh.
+    /// Creates the table of a new cluster, and truncates its files, if any.
     pub(crate) async fn open(host: &Host, config: &Config) -> io::Result<SharedTable> {
         let mut table = Table::new(Plants::of(host));
         table.memory = Some(host.memory());
@@ -63,7 +64,7 @@ impl SharedTable {
         self.table.lock()
     }
 
-    /// The state machine; there is one of them.
+    /// Creates the state machine for this table. There must be only one.
     pub(crate) fn machine(&self) -> Machine {
         let mut machine =
             Machine { table: self.clone(), owed: Vec::new(), live: None, failed: None };
@@ -73,12 +74,12 @@ impl SharedTable {
         machine
     }
 
-    /// Whether something was applied after the table was closed.
+    /// Whether a command was applied after the table was closed.
     pub(crate) fn was_found_closed(&self) -> bool {
         self.upkeep.as_ref().is_some_and(|upkeep| upkeep.said.load(Ordering::SeqCst))
     }
 
-    /// Closes the table; whoever still applies something finds it closed.
+    /// Closes the table, so that applying further commands fails.
     pub(crate) fn close(&self) {
         if let Some(upkeep) = &self.upkeep {
             upkeep.closed.store(true, Ordering::SeqCst);
@@ -86,30 +87,30 @@ impl SharedTable {
     }
 }
 
-/// What is to be done for one entry.
+/// Deferred work for one log entry. `raw` is the value's decoded length in bytes.
 enum Owed {
-    /// A value was decoded, which is so long.
+    /// Charge the CPU time for decoding a value.
     Decode { raw: u64 },
-    /// All there was is gone.
+    /// Empty the table's files.
     Afresh,
-    /// The key had a value of so many bytes when the state was restored.
+    /// Write a value restored from a snapshot.
     Fill { key: Bytes, raw: u64 },
-    /// The key has a value of so many bytes.
+    /// Write a value that a command put.
     Put { key: Bytes, raw: u64 },
-    /// The key is gone.
+    /// Remove a key.
     Remove { key: Bytes },
 }
 
-/// What has to be done beside the table in memory.
+/// Performs the deferred work of applied entries.
 struct Upkeep {
     host: Host,
-    /// The thread that applies.
+    /// The apply thread.
     thread: Thread,
     /// The thread that takes snapshots.
     snapshots: Thread,
     pages: Option<Pages>,
     closed: AtomicBool,
-    /// Whether it was said that something was applied to the closed table.
+    /// Whether `AppliedAfterClose` has been emitted.
     said: AtomicBool,
 }
 
@@ -131,7 +132,7 @@ impl Upkeep {
         }))
     }
 
-    /// Does what is owed, for each entry by its log index.
+    /// Performs the deferred work, given with each entry's log index. Fails if the table is closed.
     async fn settle(&self, owed: Vec<(u64, Owed)>) -> io::Result<()> {
         for (index, owed) in owed {
             self.is_open(index)?;
@@ -150,7 +151,7 @@ impl Upkeep {
             }
             (_, None) => Ok(()),
             (Owed::Afresh, Some(pages)) => pages.begin_afresh().await,
-            // What restoring costs beside the disk is consensus' to charge.
+            // The Raft driver charges the CPU time of a restore.
             (Owed::Fill { key, raw }, Some(pages)) => pages.put(&key, raw).await,
             (Owed::Put { key, raw }, Some(pages)) => {
                 self.thread.run(work("table_write", raw), || ()).await;
@@ -174,24 +175,25 @@ impl Upkeep {
     }
 }
 
-/// Its file was whole, so it is no damage.
+/// The error for a snapshot that does not decode. Its checksums were valid, so it is in a foreign
+/// format rather than corrupt.
 fn not_ours() -> io::Error {
     foreign("the state in a snapshot")
 }
 
-/// The state machine.
+/// The store's Raft state machine.
 pub(crate) struct Machine {
     table: SharedTable,
     owed: Vec<(u64, Owed)>,
-    /// What the values in memory weigh.
+    /// The memory reservation for the table's values.
     live: Option<Reservation>,
-    /// Why the node cannot go on.
+    /// A fatal error, which the next `settle` returns.
     failed: Option<io::Error>,
 }
 
 impl Machine {
-    /// States what the table weighs now, the value of that many bytes that was decoded for it, and its
-    /// document for the pages.
+    /// Accounts for the memory of an applied command: the table's new size `table`, the decoded
+    /// value of `raw` bytes, and its document if the table is on disk.
     fn weigh(&mut self, raw: u64, table: u64) {
         let document = match self.table.in_memory {
             true => Ok(()),
@@ -204,7 +206,8 @@ impl Machine {
         }
     }
 
-    /// The claim for the values, if they are in memory.
+    /// Returns the reservation for the values, creating it if needed, or `None` if the table is on
+    /// disk.
     fn live(&mut self) -> io::Result<Option<&mut Reservation>> {
         if self.table.in_memory && self.live.is_none() {
             self.live = Some(self.table.host.memory().claim("table", 0)?);
@@ -212,7 +215,7 @@ impl Machine {
         Ok(self.live.as_mut())
     }
 
-    /// Notes what it costs that the whole table has come anew.
+    /// Accounts for the disk writes and memory of replacing the whole table.
     fn refilled(&mut self) -> io::Result<()> {
         let shared = self.table.table.clone();
         let table = shared.lock();
@@ -220,14 +223,14 @@ impl Machine {
             let put = |(key, item): (&Bytes, &Item)| {
                 (table.index, Owed::Fill { key: key.clone(), raw: item.len() })
             };
-            // All of it, once, however many parts it comes in.
+            // Write the table only once, even if it is restored from a snapshot and several deltas.
             self.owed.clear();
             self.owed.push((table.index, Owed::Afresh));
             self.owed.extend(table.range(b"", b"").map(put));
         }
         if let Some(live) = self.live()? {
             live.set(0)?;
-            // Each value is an object of its own, however many come at once.
+            // Grow the reservation value by value, because each value is a separate allocation.
             let mut size = 0;
             for (_, item) in table.range(b"", b"") {
                 size += item.len();
@@ -238,7 +241,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Notes what an entry that was applied costs. Returns the length of its value.
+    /// Queues the deferred work of an applied entry. Returns the length of the key's value.
     fn owe(&mut self, index: u64, context: &[u8], took_effect: bool) -> u64 {
         let Some(Command::Do { act, form, key, .. }) = Command::decode(context) else { return 0 };
         let raw = self.table.lock().get(&key).map_or(0, |item| item.len());

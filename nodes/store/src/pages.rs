@@ -1,16 +1,18 @@
-//! The table on disk, as an embedded document database keeps it: pages of 8 KiB in a data file, and a
-//! journal in front of it. Every value that is applied is written to the journal, in whole pages; once
-//! those are a thousand, the journal is synced, its pages are written to the data file, each once, and
-//! the journal is emptied. A value that is replaced by one of as many pages keeps its place; freed
-//! pages are used again; the data file never shrinks.
+//! Models the on-disk table of an embedded document database: a data file of 8 KiB pages, and a
+//! write-ahead journal. Every applied value is written to the journal in whole pages. At 1,000
+//! pages, a checkpoint fsyncs the journal, writes each dirty page to the data file once, and
+//! truncates the journal. A value replaced by one with the same page count is overwritten in place.
+//! Freed pages are reused, and the data file never shrinks.
 //!
-//! Sizes, operations and their order are real, the bytes are zeroes: nobody reads a value from here.
-//! The truth is the log and its snapshots, so a crash loses nothing; at a boot, and when a peer's
-//! snapshot is installed, both files are begun afresh and filled with the state as it was restored.
-//! On a full disk the table waits for room, as the log does, and nobody is answered until there is some;
-//! a node that is asked to stop then stops waiting, for the files are begun afresh anyway.
-//! Left out: pages of indices and of the free list, several values on one page, a cache of pages.
-//! Source: LiteDB 5 in its direct mode (8 KiB pages, a checkpoint every 1,000 of them).
+//! The sizes and the order of the operations are realistic, but the bytes are zeroes, because
+//! values are never read from these files. The Raft log and its snapshots are the source of truth,
+//! so a crash loses nothing. At boot, and when a peer's snapshot is installed, both files are
+//! truncated and refilled with the restored state. On a full disk, the table waits for space, as
+//! the log does, and clients get no replies meanwhile. A shutdown ends that wait, since the files
+//! are rebuilt anyway.
+//!
+//! Not modelled: index and free-list pages, several values per page, a page cache. Source: LiteDB 5
+//! in direct mode (8 KiB pages, a checkpoint every 1,000 pages).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -26,16 +28,16 @@ use host::{Chunks, Class, File, Host, Mutex, OpenMode};
 use crate::event::StoreEvent;
 
 const TABLE: Class = Class("table");
-/// Bytes of a page, and of those the ones that hold a value.
+/// The page size in bytes, and how much of a page holds value data.
 const PAGE: u64 = 8192;
 const ROOM: u64 = PAGE - 32;
-/// Pages in the journal at which it is emptied into the data file.
+/// The journal size, in pages, that triggers a checkpoint.
 const CHECKPOINT: u64 = 1000;
-/// Zeroes that all pages share.
+/// The shared contents of all pages.
 static ZEROES: [u8; 1 << 20] = [0; 1 << 20];
-/// Pause between two attempts to write to a full disk.
+/// How long to wait before retrying a write to a full disk.
 const ROOM_PAUSE: Duration = Duration::from_millis(50);
-/// Bytes that are read at a time.
+/// The size of each read, in bytes.
 const PIECE: u64 = 4 << 20;
 
 /// Consecutive pages of the data file.
@@ -45,26 +47,26 @@ struct Run {
     count: u64,
 }
 
-/// Which pages belong to what.
+/// The allocation of the data file's pages to keys.
 #[derive(Debug, Default)]
 struct Layout {
     places: BTreeMap<Bytes, Vec<Run>>,
     free: Vec<Run>,
-    /// Pages of the data file.
+    /// The number of pages in the data file.
     end: u64,
-    /// Pages in the journal.
+    /// The number of pages in the journal.
     journal: u64,
-    /// Pages of the data file that the journal holds newer.
+    /// The data file's pages that have a newer version in the journal.
     newer: BTreeSet<u64>,
 }
 
 impl Layout {
-    /// The pages that a value of so many bytes needs.
+    /// Returns the number of pages needed for a value of `bytes` bytes.
     fn pages(bytes: u64) -> u64 {
         bytes.div_ceil(ROOM).max(1)
     }
 
-    /// Gives a key a place for a value; says how many pages go to the journal.
+    /// Allocates pages for a key's value. Returns the number of pages to write to the journal.
     fn put(&mut self, key: &Bytes, bytes: u64) -> u64 {
         let count = Layout::pages(bytes);
         let there = self.places.get(key).map(|runs| runs.iter().map(|r| r.count).sum());
@@ -80,7 +82,8 @@ impl Layout {
         count
     }
 
-    /// Frees a key's place; the page that says so goes to the journal.
+    /// Frees a key's pages. Returns the number of pages to write to the journal: 1, or 0 if the key
+    /// does not exist.
     fn remove(&mut self, key: &Bytes) -> u64 {
         let Some(first) = self.places.get(key).map(|runs| runs[0].first) else { return 0 };
         self.newer.insert(first);
@@ -93,7 +96,7 @@ impl Layout {
         self.free.extend(self.places.remove(key).unwrap_or_default());
     }
 
-    /// Pages that nobody has: freed ones first, then new ones.
+    /// Allocates `count` pages, reusing freed pages before growing the file.
     fn allocate(&mut self, mut count: u64) -> Vec<Run> {
         let mut runs = Vec::new();
         while count > 0 {
@@ -111,7 +114,7 @@ impl Layout {
         runs
     }
 
-    /// What goes to the data file if the journal is full, which is empty then.
+    /// If the journal is full, marks it as empty and returns the pages to write to the data file.
     fn checkpoint(&mut self) -> Option<Vec<Run>> {
         if self.journal < CHECKPOINT {
             return None;
@@ -139,7 +142,7 @@ fn zeroes(pages: u64) -> Chunks {
     out
 }
 
-/// Both files. Clones share them.
+/// The data file and the journal. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Pages {
     host: Host,
@@ -149,7 +152,7 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    /// Begins both files afresh.
+    /// Creates or truncates both files.
     pub(crate) async fn open(host: &Host) -> io::Result<Pages> {
         let disk = host.disk();
         let data = disk.open("table/data", OpenMode::Fresh).await?;
@@ -157,14 +160,14 @@ impl Pages {
         Ok(Pages { host: host.clone(), data, journal, layout: Arc::default() })
     }
 
-    /// Empties both files.
+    /// Truncates both files.
     pub(crate) async fn begin_afresh(&self) -> io::Result<()> {
         *self.layout.lock() = Layout::default();
         self.journal.truncate(0).await?;
         self.data.truncate(0).await
     }
 
-    /// Writes a value of so many bytes.
+    /// Writes a value of `bytes` bytes.
     pub(crate) async fn put(&self, key: &Bytes, bytes: u64) -> io::Result<()> {
         let pages = self.layout.lock().put(key, bytes);
         self.write(pages).await
@@ -182,7 +185,7 @@ impl Pages {
                 .await?;
         }
         let Some(runs) = self.layout.lock().checkpoint() else { return Ok(()) };
-        // A sync may be tried again here: nothing rests on what these files hold.
+        // Retrying a failed fsync is safe here, because recovery does not use these files.
         self.with_room(|| self.journal.sync(TABLE)).await?;
         let extent = |run: &Run| (run.first * PAGE, zeroes(run.count));
         let extents = || runs.iter().map(extent).collect::<Vec<_>>();
@@ -190,7 +193,7 @@ impl Pages {
         self.journal.truncate(0).await
     }
 
-    /// Tries until there is room, or until the node is asked to stop.
+    /// Retries `attempt` while the disk is full, until the node starts shutting down.
     async fn with_room<F>(&self, attempt: impl Fn() -> F) -> io::Result<()>
     where
         F: Future<Output = io::Result<()>>,
@@ -221,7 +224,7 @@ impl Pages {
         .await
     }
 
-    /// Reads all of the data file, as a snapshot does.
+    /// Reads the whole data file, as taking a snapshot would.
     pub(crate) async fn read_all(&self) -> io::Result<()> {
         let mut at = 0;
         let end = self.data.len().await?;
@@ -252,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_journal_is_written_to_the_data_file_each_page_once() {
+    fn checkpoint_writes_each_dirty_page_once() {
         let mut layout = Layout::default();
         let key = Bytes::from_static(b"a");
         for _ in 0..8 {
@@ -265,7 +268,8 @@ mod tests {
     }
 
     proptest! {
-        /// Keys never share a page, no page is lost, and what the journal held is written.
+        /// Keys never share a page, no page leaks, and each key has as many pages as its value
+        /// needs.
         #[test]
         fn every_page_has_one_owner(
             steps in prop::collection::vec((0u8..6, 0u64..60_000, any::<bool>()), 0..80),

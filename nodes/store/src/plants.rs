@@ -1,21 +1,21 @@
-//! What is deliberately wrong with the store if somebody asks for it, beside what is wrong with its
-//! consensus. Which defects are planted is looked up when a node boots.
+//! Bugs that can be injected into the store, in addition to those of the Raft driver. A node looks
+//! up which are enabled when it boots.
 //!
-//! Left out: how each is sought; the simulator's tests say which scenario brings it out.
+//! The simulator's tests list the scenario that exposes each bug.
 
 host::plants! {
-    /// The store's own defects. The first two make a command be done twice, which `exactly_once` sees in
-    /// what the state machines say; the third makes states differ. The others tell clients what no order
-    /// of their operations explains.
+    /// The store's injected bugs. The first two apply a command twice, which `exactly_once` detects
+    /// from the state machines' events. The third makes replicas diverge. The others give clients
+    /// results that no ordering of their operations explains.
     pub(crate) struct Plants {
-        session_forgotten = "a repeated command is done again",
-        session_not_in_snapshot = "a snapshot has no sessions, and unknown ones are trusted",
-        session_expires_by_own_clock = "each node ends idle sessions by its own clock",
-        cas_blind = "a compare-and-set does not compare",
-        delete_forgotten = "a delete is acknowledged and leaves the value where it is",
-        place_not_freed = "a client that breaks off keeps its place among max_clients",
-        delta_skips_removed = "what changed since a snapshot does not tell which keys are gone",
-        batch_acked_before_applied = "commands of a batch are answered as soon as they are proposed",
-        stale_get = "a node reads its own table without asking whether it is up to date",
+        session_forgotten = "a retried command is applied again",
+        session_not_in_snapshot = "snapshots omit sessions, and unknown sessions are accepted",
+        session_expires_by_own_clock = "each node expires idle sessions by its local clock",
+        cas_blind = "compare-and-set ignores the expected version",
+        delete_forgotten = "a delete is acknowledged but does not remove the value",
+        place_not_freed = "an aborted connection still counts towards max_clients",
+        delta_skips_removed = "incremental snapshots omit deleted keys",
+        batch_acked_before_applied = "batched commands are acknowledged as soon as they are proposed",
+        stale_get = "a node serves reads from its local table without checking that it is up to date",
     }
 }

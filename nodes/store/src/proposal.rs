@@ -9,7 +9,7 @@ use crate::wire::{Reply, Rule};
 /// The store's only Raft group.
 pub(crate) const GROUP: u32 = 1;
 
-/// What a proposer of a command is told.
+/// Returns the reply for the result of a proposal.
 pub(crate) fn outcome(outcome: Result<Applied, ProposeError>) -> Reply {
     outcome.map_or_else(refusal, answer)
 }
@@ -21,13 +21,13 @@ fn answer(applied: Applied) -> Reply {
         Some(Answer::Mismatch { version }) => Reply::Mismatch { version },
         Some(Answer::NoSession) => Reply::NoSession,
         Some(Answer::Stale) => Reply::Stale,
-        // The state machine found no command and did nothing, on every node alike.
+        // The entry was malformed, so the state machine ignored it on every node.
         Some(Answer::Refused) | None => Reply::Refused { rule: Rule::NoCommand },
     }
 }
 
-/// `Busy` promises that surely nothing happened, and the client repeats the request on its
-/// strength; so only an error that promises the same may become one.
+/// Returns the reply for a failed proposal. `Busy` guarantees that the request had no effect, and
+/// the client retries on that basis, so only an error with the same guarantee may map to it.
 pub(crate) fn refusal(error: ProposeError) -> Reply {
     match error {
         ProposeError::NotLeader { leader } => Reply::Redirect { leader },

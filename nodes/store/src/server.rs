@@ -1,10 +1,10 @@
-//! The node: consensus underneath, a listener for clients on top, and what is done with each kind
-//! of request. A command is proposed and answered when it went through the state machine; a read
-//! waits until consensus admits it, then looks the table up; anything else is answered on the spot.
+//! The store node: starts Raft, listens for clients and dispatches their requests. A command is
+//! proposed, and gets its reply once it is applied. A read waits until Raft confirms that it is
+//! safe, and then reads the table. Other requests get an immediate reply.
 //!
-//! Asked to stop, a node accepts nobody any more, lets consensus end, sends the replies that this
-//! brought about, and closes its connections. A client is redirected to a member by its number; where
-//! members listen it is told if it asks.
+//! On shutdown, a node stops accepting connections, waits for Raft to stop, sends the resulting
+//! replies, and closes its connections. Redirects contain only a member id; a client can request
+//! the members' addresses separately.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -30,16 +30,18 @@ use crate::plants::Plants;
 use crate::proposal::{GROUP, outcome, refusal};
 use crate::wire::{Item, Reply, Request, Rule};
 
-/// Pause after a failed accept.
+/// How long to wait after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
-/// How long the last replies may take to leave.
+/// How long a shutdown waits for the last replies to be sent.
 const LAST_REPLIES: Duration = Duration::from_secs(1);
 
-/// Runs a store node until it is stopped or its disk fails; called at each boot.
+/// Runs a store node until it is stopped or its disk fails. Call it at each boot.
 pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
     config.validate().map_err(invalid)?;
-    let me = members.get(members.me).ok_or_else(|| invalid("this host is no member".into()))?;
+    let me = members
+        .get(members.me)
+        .ok_or_else(|| invalid("this host is not a member of the cluster".into()))?;
     let table = SharedTable::open(&host, &config).await?;
     let machine = |_| -> Box<dyn raft_driver::StateMachine> { Box::new(table.machine()) };
     let raft = raft_driver::start(&host, &config.raft, &members, &[GROUP], machine).await?;
@@ -89,7 +91,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     outcome
 }
 
-/// Has the garbage collected from time to time, if there may be much of it.
+/// Forces a garbage collection at each interval `every` if memory use exceeds `above` bytes.
 async fn collect(host: Host, every: Duration, above: u64) {
     let memory = host.memory();
     loop {
@@ -100,7 +102,7 @@ async fn collect(host: Host, every: Duration, above: u64) {
     }
 }
 
-/// An open connection.
+/// A client connection's outbox and tasks.
 struct Open {
     outbox: Outbox,
     receiving: Task,
@@ -116,12 +118,12 @@ struct Node {
     raft: Raft,
     writes: Writes,
     table: SharedTable,
-    /// By number, as they came.
+    /// The open connections, numbered in the order in which they were accepted.
     open: Mutex<BTreeMap<u64, Open>>,
 }
 
 impl Node {
-    /// Ends all connections once their last replies have left, or have had the time to.
+    /// Closes all connections once their last replies are sent, or after `REPLY_DRAIN_TIMEOUT`.
     async fn close(&self) {
         let open = std::mem::take(&mut *self.open.lock());
         let mut outboxes = Vec::new();
@@ -155,8 +157,8 @@ async fn accept(node: Arc<Node>, listener: Listener) {
     }
 }
 
-/// Starts the two tasks of a connection. They run on the thread that accepts, so neither ends
-/// before it is noted as open.
+/// Spawns the two tasks of a connection. They run on the accepting thread, so neither can finish
+/// before the connection is registered.
 fn welcome(node: &Arc<Node>, number: u64, conn: Conn) {
     let (tx, rx) = conn.split();
     let outbox = Outbox::default();
@@ -169,7 +171,8 @@ fn welcome(node: &Arc<Node>, number: u64, conn: Conn) {
     let server = node.clone();
     let replying = async move {
         let in_order = replying.await;
-        // Who vanishes without a word is counted as a client for ever: the leak of many a pool.
+        // Injected bug: an aborted connection keeps its slot forever, a common leak in connection
+        // pools.
         if !in_order && server.plants.place_not_freed {
             return;
         }
@@ -251,8 +254,8 @@ fn read(
     });
 }
 
-/// Lets `to` lead. If it does already, that is what was wanted; so a request that is sent again,
-/// by a client that does not know what became of it, finds its end.
+/// Transfers leadership to `to`. Succeeds if `to` is already the leader, so that a client can retry
+/// after an unknown outcome.
 fn transfer(node: &Node, outbox: &Outbox, id: u64, to: u64) {
     if to == node.members.me && node.raft.leader(GROUP) == to {
         return outbox.push(id, Reply::Done { version: 0 });
@@ -263,7 +266,7 @@ fn transfer(node: &Node, outbox: &Outbox, id: u64, to: u64) {
             id,
             match outcome {
                 Ok(()) => Reply::Done { version: 0 },
-                // Nothing came of it in time, but it may still happen.
+                // The transfer timed out, but may still happen.
                 Err(ProposeError::Dropped) => Reply::Lost,
                 Err(error) => refusal(error),
             },
@@ -271,7 +274,7 @@ fn transfer(node: &Node, outbox: &Outbox, id: u64, to: u64) {
     });
 }
 
-/// Who belongs to the cluster, if this node leads as far as it knows.
+/// Replies with the membership if this node considers itself the leader, and redirects otherwise.
 fn members(node: &Node, outbox: &Outbox, id: u64) {
     let leader = node.raft.leader(GROUP);
     outbox.push(
@@ -311,7 +314,8 @@ fn look_up(table: &SharedTable, key: &[u8]) -> Reply {
     }
 }
 
-/// At most `limit` items and, but for a single longer one, `most` bytes.
+/// Returns at most `limit` items and `max_bytes` bytes of a range. The first item may exceed
+/// `max_bytes`.
 fn list(shared: &SharedTable, from: &[u8], to: &[u8], limit: u32, most: u64) -> Reply {
     let table = shared.lock();
     let mut items = Vec::new();

@@ -1,12 +1,12 @@
-//! Sessions: what makes a command that is sent twice be done once. A client opens one by a command
-//! in the log and numbers its commands; the table keeps for each session the number of the last
-//! command and what it was told. The last may be repeated and is answered again; an older one is
-//! refused, for its answer is forgotten and doing it again is what must not happen.
+//! Client sessions, which ensure that a retried command is applied only once. A client opens a
+//! session with a log entry, and gives its commands sequence numbers. The table stores each
+//! session's last sequence number and result. A retry of the last command gets the stored result.
+//! An older command is rejected, because its result is gone and it must not be applied again.
 //!
-//! Sessions are part of the replicated state: they change only by log entries, stand in snapshots
-//! and count in the hash. There is no clock in them. A client that goes away is forgotten when
-//! others have opened too many: the least recently used goes, by log index. Source: Ongaro's thesis,
-//! 6.3; one command at a time replaces its acknowledged-up-to number.
+//! Sessions are replicated state: they change only through log entries, and are included in
+//! snapshots and in the state hash. They do not expire by time. When there are too many, the least
+//! recently used one, by log index, is evicted. Source: Ongaro's thesis, section 6.3. Clients send
+//! one command at a time, which replaces the thesis's tracking of acknowledged sequence numbers.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,13 @@ use raft_driver::{GENESIS, chain};
 
 use crate::command::{Answer, By};
 
-/// One session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Session {
-    /// The number of its last command; 0 before the first.
+    /// The sequence number of the last command; 0 before the first.
     sequence: u64,
-    /// What that was told.
+    /// The result of the last command.
     answer: Answer,
-    /// The log index of the last entry that named it.
+    /// The log index of the last entry that used this session.
     used: u64,
 }
 
@@ -35,29 +34,30 @@ impl Session {
     }
 }
 
-/// How a command stands to its session.
+/// How a command's sequence number compares with its session's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It is the next one.
+    /// The command is new.
     Next,
-    /// It is the last one again, which was answered so.
+    /// The command repeats the last one, which had this result.
     Last(Answer),
-    /// A later one has been there.
+    /// The session has already seen a later command.
     Older,
     /// There is no such session.
     Unknown,
 }
 
-/// All sessions.
+/// The session table.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sessions {
     all: BTreeMap<u64, Session>,
-    /// Ids by the index of the last use: an entry names one session, so an index has one id.
+    /// Session ids by the log index of their last use. An entry uses one session, so the keys are
+    /// unique.
     by_use: BTreeMap<u64, u64>,
     hash: u64,
 }
 
-/// Bytes of a session in a snapshot.
+/// The encoded size of a session in a snapshot, in bytes.
 pub(crate) const LEN: usize = 24 + Answer::LEN;
 
 impl Sessions {
@@ -83,22 +83,23 @@ impl Sessions {
         }
     }
 
-    /// Opens the session `index`; the least recently used make room.
+    /// Opens a session with the id `index`, evicting the least recently used ones to stay within
+    /// `limit`.
     pub(crate) fn open(&mut self, index: u64, limit: u64) {
         while self.all.len() as u64 >= limit.max(1) {
-            let (_, oldest) = self.by_use.pop_first().expect("every session was used");
+            let (_, oldest) = self.by_use.pop_first().expect("every session is in `by_use`");
             self.remove(oldest);
         }
         self.insert(index, Session { sequence: 0, answer: Answer::Opened, used: index });
     }
 
-    /// Planted: ends the sessions that no entry after `index` has named.
+    /// Injected bug: removes the sessions that have not been used after `index`.
     pub(crate) fn expire(&mut self, index: u64) {
         let idle: Vec<u64> = self.by_use.range(..=index).map(|(_, id)| *id).collect();
         idle.into_iter().for_each(|id| self.remove(id));
     }
 
-    /// How a command stands to its session.
+    /// Classifies a command as new, duplicate, stale or without a session.
     pub(crate) fn standing(&self, by: &By) -> Standing {
         match self.all.get(&by.session) {
             None => Standing::Unknown,
@@ -108,19 +109,19 @@ impl Sessions {
         }
     }
 
-    /// The session was named by the entry at `index`.
+    /// Marks the session as used by the entry at `index`.
     pub(crate) fn touch(&mut self, id: u64, index: u64) {
         if let Some(session) = self.all.get(&id).copied() {
             self.insert(id, Session { used: index, ..session });
         }
     }
 
-    /// A command of the session was done at `index` and answered so.
+    /// Stores the result of a command that was applied at `index`.
     pub(crate) fn remember(&mut self, by: &By, answer: Answer, index: u64) {
         self.insert(by.session, Session { sequence: by.sequence, answer, used: index });
     }
 
-    /// All sessions, by id.
+    /// Appends all sessions to `out`, in order of id.
     pub(crate) fn encode(&self, out: &mut BytesMut) {
         for (id, session) in &self.all {
             out.put_u64_le(*id);
@@ -130,8 +131,8 @@ impl Sessions {
         }
     }
 
-    /// The sessions in these bytes; `None` if they are not what `encode` gives at log index
-    /// `index`.
+    /// Decodes the sessions of a snapshot at log index `index`. Returns `None` if `encode` could
+    /// not have produced these bytes.
     pub(crate) fn decode(bytes: &[u8], index: u64) -> Option<Sessions> {
         let mut sessions = Sessions::default();
         let mut n = Numbers(bytes);
@@ -162,10 +163,10 @@ mod tests {
     }
 
     #[test]
-    fn the_last_is_known_and_older_ones_are_told_apart() {
+    fn new_duplicate_and_stale_commands_are_distinguished() {
         let mut sessions = Sessions::default();
         sessions.open(5, 10);
-        assert_eq!(sessions.standing(&by(5, 0)), Standing::Older, "numbers begin at 1");
+        assert_eq!(sessions.standing(&by(5, 0)), Standing::Older, "sequence numbers start at 1");
         assert_eq!(sessions.standing(&by(5, 1)), Standing::Next);
         assert_eq!(sessions.standing(&by(6, 1)), Standing::Unknown);
         sessions.remember(&by(5, 3), Answer::Done { version: 7 }, 7);
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_recently_used_makes_room() {
+    fn least_recently_used_session_is_evicted() {
         let mut sessions = Sessions::default();
         (1..=3).for_each(|index| sessions.open(index, 3));
         sessions.touch(1, 4);
@@ -190,7 +191,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_encoded_is_decoded_and_hashes_alike(
+        fn sessions_and_their_hash_round_trip(
             steps in prop::collection::vec((0u8..3, 1u64..40, 1u64..6, 1u64..6), 0..40),
         ) {
             let mut sessions = Sessions::default();

@@ -1,12 +1,11 @@
-//! The state machine: keys, each with its value, the version that the value is, and who put it, and
-//! the sessions of the clients. A value is the slice of the frame it arrived in, or the block that it
-//! was compressed to (see `encoding`); snapshots share it too. The hash of the state is a sum over keys
-//! and sessions, so a command changes it in constant time, and equal states have equal hashes whatever
-//! led to them.
+//! The replicated state: the client sessions, and each key's value, version and writer. A value is
+//! a slice of the message in which it arrived, or its LZ4 block (see `encoding`), and is shared
+//! with snapshots. The state hash is a sum over keys and sessions. A command therefore updates it
+//! in constant time, and equal states have equal hashes regardless of their history.
 //!
-//! A command that repeats the last one of its session is answered again and not done again; see
-//! `session`. A version is the log index of the command that made it, so a key that was deleted and
-//! comes again has a greater one. Left out: tombstones, expiry, several keys at once.
+//! A retry of a session's last command gets the stored result and is not applied again; see
+//! `session`. A version is the log index of the command that wrote the value, so a deleted and
+//! recreated key has a higher one. Not supported: tombstones, expiry, multi-key commands.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, RangeInclusive};
@@ -25,28 +24,28 @@ use crate::session::{self, Sessions, Standing};
 
 mod delta;
 
-/// A key's content.
+/// A key's value and metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Item {
-    /// As it is kept: the value, or a block that holds it.
+    /// The raw value, or its LZ4 block.
     kept: Bytes,
-    /// The value's length if a block is kept, else 0.
+    /// The decompressed length if `stored` is an LZ4 block, and otherwise 0.
     packed: u32,
-    /// Of what is kept.
+    /// The CRC of `stored`.
     crc: u32,
-    /// The log index of the command that made it.
+    /// The log index of the command that wrote the value.
     pub(crate) version: u64,
     pub(crate) client: u64,
     pub(crate) op: u64,
 }
 
 impl Item {
-    /// The value's length.
+    /// The value's uncompressed length.
     pub(crate) fn len(&self) -> u64 {
         if self.packed > 0 { u64::from(self.packed) } else { self.kept.len() as u64 }
     }
 
-    /// The value; `None` if what is kept holds none.
+    /// Returns the value, or `None` if it fails to decompress.
     pub(crate) fn value(&self) -> Option<Bytes> {
         match self.packed {
             0 => Some(self.kept.clone()),
@@ -54,7 +53,7 @@ impl Item {
         }
     }
 
-    /// Bytes in a snapshot, under a key of that length.
+    /// Returns the item's size in a snapshot, given a key of `key_len` bytes.
     fn stored(&self, key: usize) -> u64 {
         let length = if self.packed > 0 { PACKED_HEAD } else { 0 };
         (ITEM_HEAD + length + key + self.kept.len()) as u64
@@ -66,10 +65,10 @@ fn item_hash(key: &[u8], item: &Item) -> u64 {
     chain(named, item.client, item.op, item.kept.len() as u32, item.packed)
 }
 
-/// Planted: how long a session may be idle by a node's own clock.
+/// Injected bug: how long a session may be idle, by the node's local clock.
 const IDLE: Duration = Duration::from_millis(500);
 
-/// What became of an entry.
+/// The result of applying an entry, and the event to emit for it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Outcome {
     pub(crate) answer: Answer,
@@ -87,34 +86,34 @@ impl Outcome {
 pub(crate) struct Table {
     items: BTreeMap<Bytes, Item>,
     sessions: Sessions,
-    /// Of the items.
+    /// The sum of the items' hashes.
     hash: u64,
-    /// Bytes of the items in a snapshot.
+    /// The total size of the items in a snapshot, in bytes.
     bytes: u64,
-    /// The last log index that went through.
+    /// The last applied log index.
     pub(crate) index: u64,
-    /// Keys that are gone, with the index of the command that removed them, and since when they are
-    /// noted here.
+    /// The keys deleted since the index `deltas_from`, each with the index of its delete command.
     removed: BTreeMap<Bytes, u64>,
     deltas_from: u64,
     pub(crate) plants: Plants,
-    /// Where values that were decoded are kept.
+    /// The host memory that holds decoded values.
     pub(crate) memory: Option<Memory>,
-    /// Planted: when this node applied its last entries.
+    /// Injected bug: the local times at which this node applied its recent entries.
     applied: VecDeque<(u64, Mono)>,
 }
 
-/// The format of an image, in the highest byte of its first number, a count that never reaches there.
+/// The snapshot image's format number. It is stored in the top byte of the item count, which is
+/// never that large.
 const FORMAT: u64 = 0;
-/// Bytes of a snapshot's head, and of what stands before each item's key.
+/// The sizes in bytes of the snapshot header, and of the header before each item's key.
 const HEAD: u64 = 24;
 const ITEM_HEAD: usize = 36;
-/// Flag of a key's length: before the key stands the length of the value that a block holds.
+/// A flag in the key length: the value is compressed, and its decompressed length precedes the key.
 const PACKED: u32 = 1 << 31;
 const PACKED_HEAD: usize = 4;
 
-/// What the table keeps of a command's body, and the length of the value if that is a block. `None`
-/// if the body is not what the command says.
+/// Returns the bytes to store for a command's body, and their decompressed length (0 if not
+/// compressed). Returns `None` if the body does not match its declared format.
 fn kept(form: Form, body: &Bytes, memory: Option<&Memory>) -> Option<(Bytes, u32)> {
     match form {
         Form::Plain => Some((body.clone(), 0)),
@@ -127,12 +126,12 @@ fn kept(form: Form, body: &Bytes, memory: Option<&Memory>) -> Option<(Bytes, u32
 }
 
 impl Table {
-    /// No keys and no sessions.
+    /// Creates an empty table.
     pub(crate) fn new(plants: Plants) -> Table {
         Table { plants, ..Table::default() }
     }
 
-    /// Adds so many keys that no command made; they share one value.
+    /// Preloads `count` keys, which share one value.
     pub(crate) fn fill(&mut self, count: u64, value: &Bytes) {
         let crc = crc32fast::hash(value);
         for op in 0..count {
@@ -145,7 +144,7 @@ impl Table {
         self.items.get(key)
     }
 
-    /// The items from `from` on, in order; before `to` unless that is empty.
+    /// Returns the items in `from..to`, in key order. An empty `to` means no upper bound.
     pub(crate) fn range<'a>(
         &'a self,
         from: &'a [u8],
@@ -161,17 +160,17 @@ impl Table {
     }
 
     pub(crate) fn hash(&self) -> u64 {
-        // Who forgets that sessions are state does not sum them either.
+        // With the injected bug, sessions are not treated as state, so they are not hashed either.
         match self.plants.session_not_in_snapshot {
             true => self.hash,
             false => self.hash.wrapping_add(self.sessions.hash()),
         }
     }
 
-    /// Carries out the command in a context, which is one that this version knows.
+    /// Applies the command in `context`, which this version must be able to decode.
     pub(crate) fn apply(&mut self, index: u64, context: &[u8], value: &Bytes) -> Outcome {
         self.index = index;
-        match Command::decode(context).expect("consensus asks first whether it is known") {
+        match Command::decode(context).expect("the Raft driver only applies known commands") {
             Command::Open { limit } => {
                 self.sessions.open(index, limit);
                 Outcome::quiet(Answer::Opened)
@@ -190,14 +189,14 @@ impl Table {
                         self.sessions.touch(by.session, index);
                         return Outcome::quiet(Answer::Stale);
                     }
-                    // A table that came without its sessions could not serve anybody if it did not
-                    // take an unknown one on trust; that is how the defect would go unnoticed.
+                    // With the injected bug, a restored table has no sessions and could serve no
+                    // client unless it accepted unknown ones. Accepting them is what hides the bug.
                     Standing::Unknown if !self.plants.session_not_in_snapshot => {
                         return Outcome::quiet(Answer::NoSession);
                     }
                     Standing::Next | Standing::Last(_) | Standing::Unknown => {}
                 }
-                // Every node finds the same bytes at this index, so every node refuses them.
+                // Every node has the same bytes at this index, so all of them reject the command.
                 let Some((kept, packed)) = kept(form, value, self.memory.as_ref()) else {
                     return Outcome::quiet(Answer::Refused);
                 };
@@ -209,13 +208,13 @@ impl Table {
         }
     }
 
-    /// Planted: time is not replicated, so whoever replays a log later finds other sessions idle.
-    /// Leases of keys in etcd end by proposals of the leader for this reason, as do sessions in
-    /// ZooKeeper.
+    /// Injected bug: expires sessions by local time. Time is not replicated, so a node that replays
+    /// the log later expires different sessions. This is why the leader proposes the expiry of
+    /// leases in etcd, and of sessions in ZooKeeper.
     pub(crate) fn expire(&mut self, index: u64, now: Mono) {
         self.applied.push_back((index, now));
         while self.applied.front().is_some_and(|(_, at)| now.since(*at) > IDLE) {
-            let (index, _) = self.applied.pop_front().expect("looked at above");
+            let (index, _) = self.applied.pop_front().expect("checked by the loop condition");
             self.sessions.expire(index);
         }
     }
@@ -247,15 +246,15 @@ impl Table {
         }
     }
 
-    /// Adds a key that is not there.
+    /// Inserts a key that must not exist yet.
     fn insert(&mut self, key: Bytes, item: Item) {
         self.hash = self.hash.wrapping_add(item_hash(&key, &item));
         self.bytes += item.stored(key.len());
         let before = self.items.insert(key, item);
-        assert!(before.is_none(), "a key is removed before it comes anew");
+        assert!(before.is_none(), "a key must be removed before it is inserted again");
     }
 
-    /// Sessions that a snapshot takes along.
+    /// The number of sessions included in a snapshot.
     fn kept_sessions(&self) -> usize {
         if self.plants.session_not_in_snapshot { 0 } else { self.sessions.len() }
     }
@@ -278,8 +277,8 @@ impl Table {
         image
     }
 
-    /// The table in an image; `None` if it is of another format. Keys must rise: what two keys mean by
-    /// one name nobody could say.
+    /// Decodes a table from a snapshot image. Returns `None` if it is in another format. Keys must
+    /// be strictly increasing, because a duplicate key would be ambiguous.
     pub(crate) fn read(image: &Chunks, plants: Plants) -> Option<Table> {
         let mut reader = Reader::new(image);
         let head = reader.take(HEAD)?;
@@ -301,12 +300,13 @@ impl Table {
     }
 }
 
-/// How many items an image has, by its first number; `None` if that names another format.
+/// Returns the item count from an image's first word, or `None` if that word specifies another
+/// format.
 fn items(first: u64) -> Option<u64> {
     (first >> 56 == FORMAT).then_some(first)
 }
 
-/// Adds an item to an image; what is not pushed yet lies in `flat`.
+/// Appends an item to `image`. `buffer` holds bytes that have not been pushed to the image yet.
 fn put_item(image: &mut Image, flat: &mut BytesMut, key: &Bytes, item: &Item) {
     let flag = if item.packed > 0 { PACKED } else { 0 };
     flat.put_u32_le(key.len() as u32 | flag);
@@ -323,7 +323,8 @@ fn put_item(image: &mut Image, flat: &mut BytesMut, key: &Bytes, item: &Item) {
     image.push_summed(item.kept.clone(), item.crc);
 }
 
-/// The next item of an image, of a version that may be.
+/// Reads the next item of an image. Returns `None` if it is malformed or its version is not in
+/// `versions`.
 fn take_item(reader: &mut Reader<'_>, versions: RangeInclusive<u64>) -> Option<(Bytes, Item)> {
     let head = reader.take(ITEM_HEAD as u64)?;
     let mut n = Numbers(&head);
@@ -343,7 +344,7 @@ fn take_item(reader: &mut Reader<'_>, versions: RangeInclusive<u64>) -> Option<(
     if !holds || key.len() > MAX_KEY || !versions.contains(&version) {
         return None;
     }
-    // A key of a few bytes must not keep the whole of a snapshot's buffer.
+    // Copy the key, so that it does not keep the whole snapshot buffer alive.
     let key = Bytes::copy_from_slice(&key);
     Some((key, Item { kept, packed, crc, version, client, op }))
 }

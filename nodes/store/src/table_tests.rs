@@ -1,4 +1,4 @@
-//! Tests of the table: what commands do to it, what it remembers, what its snapshots hold.
+//! Tests of the table's commands, sessions and snapshots.
 
 use super::*;
 use crate::config::Encoding;
@@ -13,7 +13,7 @@ fn command(session: u64, sequence: u64, act: Act, key: &str, value: &[u8]) -> (V
     (Command::Do { by, act, form: Form::Plain, crc, key }.encode(), value)
 }
 
-/// A table whose session 1 is open.
+/// Returns a table in which session 1 is open.
 fn opened(plants: Plants) -> Table {
     let mut table = Table::new(plants);
     let outcome = table.apply(1, &Command::Open { limit: 3 }.encode(), &Bytes::new());
@@ -21,7 +21,7 @@ fn opened(plants: Plants) -> Table {
     table
 }
 
-/// The command of that sequence in session 1.
+/// Applies a command in session 1, with the given sequence number.
 fn ask(table: &mut Table, sequence: u64, act: Act, key: &str, value: &[u8]) -> Outcome {
     let (context, value) = command(1, sequence, act, key, value);
     table.apply(table.index + 1, &context, &value)
@@ -45,12 +45,16 @@ fn keys_are_put_replaced_and_deleted() {
     assert_eq!((version(&table, "a"), table.keys()), (3, 1));
     assert_eq!(table.get(b"a").unwrap().value().unwrap(), "yy");
     assert_eq!(ask(&mut table, 3, Act::Delete, "a", b""), done(3, 4));
-    assert_eq!(ask(&mut table, 4, Act::Delete, "a", b""), done(4, 5), "nothing left to do");
+    assert_eq!(
+        ask(&mut table, 4, Act::Delete, "a", b""),
+        done(4, 5),
+        "deleting a missing key succeeds"
+    );
     assert_eq!((table.keys(), table.size(), table.hash), (0, empty, 0));
 }
 
 #[test]
-fn compare_and_set_wants_the_version_it_was_told() {
+fn compare_and_set_requires_the_expected_version() {
     let mut table = opened(Plants::default());
     let cas = |expected| Act::CompareAndSet { expected };
     let mismatch = |version| Outcome::quiet(Answer::Mismatch { version });
@@ -58,13 +62,17 @@ fn compare_and_set_wants_the_version_it_was_told() {
     assert_eq!(ask(&mut table, 2, cas(0), "a", b"x"), done(2, 3));
     assert_eq!(ask(&mut table, 3, cas(0), "a", b"y"), mismatch(3));
     let again = ask(&mut table, 3, cas(0), "a", b"y");
-    assert_eq!(again.answer, Answer::Mismatch { version: 3 }, "remembered as well");
+    assert_eq!(
+        again.answer,
+        Answer::Mismatch { version: 3 },
+        "a mismatch is stored in the session too"
+    );
     assert_eq!(ask(&mut table, 4, cas(3), "a", b"y"), done(4, 6));
     assert_eq!(table.get(b"a").unwrap().value().unwrap(), "y");
 }
 
 #[test]
-fn a_repeated_command_is_done_once_and_an_older_one_never() {
+fn duplicate_command_is_applied_once_and_stale_command_never() {
     let mut table = opened(Plants::default());
     ask(&mut table, 1, Act::Put, "a", b"x");
     let again = ask(&mut table, 1, Act::Put, "a", b"x");
@@ -80,7 +88,7 @@ fn a_repeated_command_is_done_once_and_an_older_one_never() {
 }
 
 #[test]
-fn encoded_values_are_kept_as_text_is_read_and_blocks_are_not() {
+fn base64_is_stored_decoded_and_lz4_compressed() {
     let mut table = opened(Plants::default());
     let value = Bytes::from(b"ABCDEFG".repeat(100));
     for (sequence, encoding) in [(1, Encoding::Raw), (2, Encoding::Json), (3, Encoding::Lz4)] {
@@ -101,7 +109,7 @@ fn encoded_values_are_kept_as_text_is_read_and_blocks_are_not() {
 }
 
 #[test]
-fn a_body_that_is_not_what_the_command_says_is_refused_everywhere() {
+fn body_that_does_not_match_its_format_is_rejected() {
     let mut table = opened(Plants::default());
     let before = table.items.clone();
     for form in [Form::Text, Form::Block { raw: 1 << 30 }, Form::Block { raw: 0 }] {
@@ -113,7 +121,7 @@ fn a_body_that_is_not_what_the_command_says_is_refused_everywhere() {
 }
 
 #[test]
-fn a_session_that_made_room_is_unknown() {
+fn evicted_session_is_unknown() {
     let mut table = opened(Plants::default());
     for index in 2..=4 {
         table.apply(index, &Command::Open { limit: 3 }.encode(), &Bytes::new());
@@ -122,7 +130,7 @@ fn a_session_that_made_room_is_unknown() {
 }
 
 #[test]
-fn a_restored_table_knows_what_was_done() {
+fn restored_table_detects_duplicates() {
     let mut table = opened(Plants::default());
     ask(&mut table, 1, Act::Put, "a", b"x");
     let mut other = Table::read(table.image().data(), Plants::default()).unwrap();
@@ -131,7 +139,7 @@ fn a_restored_table_knows_what_was_done() {
 }
 
 #[test]
-fn planted_sessions_let_a_command_be_done_twice() {
+fn injected_session_bugs_apply_a_command_twice() {
     let forgotten = Plants { session_forgotten: true, ..Plants::default() };
     let mut table = opened(forgotten);
     assert_eq!(ask(&mut table, 1, Act::Put, "a", b"x"), done(1, 2));
@@ -143,12 +151,12 @@ fn planted_sessions_let_a_command_be_done_twice() {
     let image = table.image();
     assert_eq!(image.data().len(), table.size());
     let mut other = Table::read(image.data(), lost).unwrap();
-    assert_eq!(other.hash(), table.hash(), "nobody notices");
+    assert_eq!(other.hash(), table.hash(), "the hash does not reveal the bug");
     assert_eq!(ask(&mut other, 1, Act::Put, "a", b"x"), done(1, 3));
 }
 
 #[test]
-fn an_image_of_another_format_is_none() {
+fn image_in_another_format_is_rejected() {
     let mut table = opened(Plants::default());
     ask(&mut table, 1, Act::Put, "a", b"x");
     let mut image = table.image().data().to_bytes().to_vec();
@@ -158,7 +166,7 @@ fn an_image_of_another_format_is_none() {
 }
 
 #[test]
-fn a_range_begins_with_its_first_key_and_ends_before_its_last() {
+fn range_includes_its_start_and_excludes_its_end() {
     let mut table = opened(Plants::default());
     for (i, key) in ["a", "b", "c", "d"].into_iter().enumerate() {
         ask(&mut table, i as u64 + 1, Act::Put, key, b"x");
@@ -198,12 +206,12 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_no_snapshot(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn garbage_is_rejected_as_a_snapshot(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         prop_assert!(Table::read(&Chunks::from(bytes), Plants::default()).is_none());
     }
 
     #[test]
-    fn a_damaged_snapshot_never_panics(at in 0usize..200, with in any::<u8>()) {
+    fn corrupt_snapshot_never_panics(at in 0usize..200, with in any::<u8>()) {
         let mut table = opened(Plants::default());
         ask(&mut table, 1, Act::Put, "a", b"x");
         ask(&mut table, 2, Act::Put, "b", b"y");
@@ -213,9 +221,8 @@ proptest! {
         let _ = Table::read(&Chunks::from(bytes), Plants::default());
     }
 
-    /// A whole image and what changed since come to the state.
     #[test]
-    fn deltas_carry_an_image_to_the_state(
+    fn full_image_plus_deltas_restores_the_state(
         steps in prop::collection::vec((0u8..4, 0u8..6, 0usize..900), 1..30),
         every in 1usize..8,
     ) {
@@ -234,7 +241,7 @@ proptest! {
                 prop_assert!(other.patch(delta.data()).is_some());
                 prop_assert_eq!((&other.items, other.hash()), (&table.items, table.hash()));
                 prop_assert_eq!((other.size(), other.index), (table.size(), table.index));
-                prop_assert!(other.delta(since).is_none(), "it was not there");
+                prop_assert!(other.delta(since).is_none(), "a patched table has no delta from before the patch");
                 (since, sum) = (table.index, 0);
             }
         }
@@ -243,7 +250,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_no_delta(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn garbage_is_rejected_as_a_delta(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let mut table = opened(Plants::default());
         prop_assert!(table.patch(&Chunks::from(bytes)).is_none());
     }

@@ -1,7 +1,7 @@
-//! What clients and nodes say to each other: small binary frames, a header and values that stay
-//! shared slices. A reply names the request it answers, so many may be under way on a connection.
-//! In front of each frame stands the crc32 of the rest, and a frame that it does not fit is none. Lengths
-//! are compared with what is there before anything is made of them.
+//! The binary protocol between clients and nodes. A frame is a small header followed by values,
+//! which remain shared slices. A reply carries its request's id, so a connection can have many
+//! requests in flight. Each frame starts with the CRC-32 of the rest, and is rejected on a
+//! mismatch. Lengths are checked against the remaining bytes before they are used.
 //!
 //! ```text
 //! request   1 put     kind u8, request u64, session, sequence, client, op u64, key, value
@@ -30,12 +30,12 @@ use raft_driver::rope::{Numbers, Reader};
 
 use crate::command::{Act, By, MAX_KEY};
 
-/// What a client asks.
+/// A request from a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     /// Open a session.
     Open,
-    /// Do something to a key; a delete has no value.
+    /// Put, delete or compare-and-set. A delete has an empty value.
     Do {
         by: By,
         act: Act,
@@ -45,65 +45,65 @@ pub(crate) enum Request {
     Get {
         key: Bytes,
     },
-    /// The keys from `from` on and before `to`, if that is not empty.
+    /// Read the keys in `from..to`. An empty `to` means no upper bound.
     Range {
         from: Bytes,
         to: Bytes,
         limit: u32,
     },
     Status,
-    /// Let that member lead.
+    /// Transfer leadership to the member `to`.
     Transfer {
         to: u64,
     },
-    /// Who belongs to the cluster, by the leader's knowledge.
+    /// Get the membership from the leader.
     Members,
-    /// Let these belong to it.
+    /// Change the membership.
     Change(Target),
-    /// Where members listen for clients, for one who knows only some of them.
+    /// Get every member's client address, for a client that has only some of them.
     Addresses,
 }
 
-/// An item of a range.
+/// An item returned by a range read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
     /// The key.
     pub key: Bytes,
     /// The version of its value.
     pub version: u64,
-    /// Who put it.
+    /// The id of the client that wrote the value.
     pub client: u64,
-    /// With which operation.
+    /// The writer's operation id.
     pub op: u64,
     /// The value.
     pub value: Bytes,
 }
 
-/// The most members that are named at once.
+/// Maximum number of member ids in one list.
 pub(crate) const MAX_IDS: usize = 1000;
 
-/// Bytes of an item in a frame beside its key and value.
+/// The encoded size of an item in bytes, excluding its key and value.
 const ITEM_HEAD: u64 = 30;
 
 impl Item {
-    /// What an item costs in a frame.
+    /// Returns the encoded size of an item whose value has `value` bytes.
     pub(crate) fn len(key: &[u8], value: u64) -> u64 {
         ITEM_HEAD + key.len() as u64 + value
     }
 }
 
-/// Which rule a request is against.
+/// Why a request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
     /// The value is longer than the node's `max_value`.
     ValueTooLong,
-    /// It names a member that there is not.
+    /// The request names a member that does not exist.
     NoSuchMember,
-    /// The state machine can make nothing of it.
+    /// The state machine could not decode the command.
     NoCommand,
-    /// What is kept of the value does not hold it.
+    /// The stored value fails to decompress.
     Unreadable,
-    /// A change of members that was not begun, or not gone through with.
+    /// A membership change was rejected or abandoned.
     Change(Refusal),
 }
 
@@ -122,22 +122,22 @@ impl Rule {
     ];
 
     fn code(self) -> u8 {
-        Rule::ALL.iter().position(|rule| *rule == self).expect("all are listed") as u8
+        Rule::ALL.iter().position(|rule| *rule == self).expect("every reason is in `ALL`") as u8
     }
 
-    /// What to tell people.
+    /// The message for users.
     pub(crate) fn text(self) -> &'static str {
         match self {
             Rule::ValueTooLong => "refused: the value is longer than the node's `max_value`",
             Rule::NoSuchMember => "refused: there is no such member",
-            Rule::NoCommand => "refused: the nodes can make nothing of it",
-            Rule::Unreadable => "refused: what is kept of the value does not decompress",
+            Rule::NoCommand => "refused: the command is malformed",
+            Rule::Unreadable => "refused: the stored value cannot be decompressed",
             Rule::Change(why) => why.text(),
         }
     }
 }
 
-/// What a node answers.
+/// A node's reply to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
     Done {
@@ -150,49 +150,49 @@ pub(crate) enum Reply {
         value: Bytes,
     },
     Missing,
-    /// This node does not lead; surely nothing happened. 0 if it knows no leader.
+    /// This node is not the leader, and the request had no effect. `leader` is 0 if unknown.
     Redirect {
         leader: u64,
     },
-    /// Surely nothing happened; try again later.
+    /// The request had no effect; retry later.
     Busy,
-    /// The request is against the rules; surely nothing happened.
+    /// The request was rejected, and had no effect.
     Refused {
         rule: Rule,
     },
-    /// Nobody knows what became of it.
+    /// The request may or may not take effect.
     Lost,
     Status {
-        /// The member that says so.
+        /// The id of the replying member.
         me: u64,
         leader: u64,
         index: u64,
         hash: u64,
         keys: u64,
     },
-    /// The key is not at the expected version but at this one; nothing happened.
+    /// The key is at `version` instead of the expected one. Nothing was changed.
     Mismatch {
         version: u64,
     },
-    /// There is no such session; nothing happened now.
+    /// There is no such session. This attempt had no effect.
     NoSession,
-    /// The session has gone on to a later command; nothing happened now.
+    /// The session has already seen a later command. This attempt had no effect.
     Stale,
     Opened {
         session: u64,
     },
-    /// What a range found; `more` if it found more.
+    /// The items of a range. `more` is set if the result was truncated.
     Listing {
         items: Vec<Item>,
         more: bool,
     },
-    /// Who belongs to the cluster.
+    /// The cluster's membership.
     Members(Membership),
-    /// Each host's id, and where it listens for clients.
+    /// Each host's id and client address.
     Addresses(Vec<(u64, Bytes)>),
 }
 
-/// A request in a frame.
+/// Encodes a request as a frame.
 pub(crate) fn encode_request(id: u64, request: &Request) -> Chunks {
     let mut out = Vec::with_capacity(100);
     out.put_u32_le(0);
@@ -266,10 +266,11 @@ fn put_key(out: &mut Vec<u8>, key: &[u8]) {
     out.put_slice(key);
 }
 
-/// Bytes of the crc32 in front.
+/// The size of the leading CRC-32 in bytes.
 const SUM: usize = 4;
 
-/// A frame of a head, in front of which there is room for the sum, and what follows it.
+/// Builds a frame from `head` and `rest`, and writes the CRC into the bytes reserved at the start
+/// of `head`.
 fn seal(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
     let mut sum = crc32fast::Hasher::new();
     sum.update(&head[SUM..]);
@@ -280,7 +281,7 @@ fn seal(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
     frame
 }
 
-/// A reader of what follows the sum, if that fits.
+/// Verifies the CRC, and returns a reader for the rest of the frame.
 fn unseal(frame: &Chunks) -> Option<Reader<'_>> {
     let mut reader = Reader::new(frame);
     let expected = Numbers(&reader.array::<SUM>()?).u32()?;
@@ -298,7 +299,7 @@ fn unseal(frame: &Chunks) -> Option<Reader<'_>> {
     (sum.finalize() == expected).then_some(reader)
 }
 
-/// A reply in a frame.
+/// Encodes a reply as a frame.
 pub(crate) fn encode_reply(id: u64, reply: &Reply) -> Chunks {
     let mut out = Vec::with_capacity(45);
     out.put_u32_le(0);
@@ -365,7 +366,7 @@ fn with_items(mut head: Vec<u8>, items: &[Item]) -> Chunks {
     seal(head, &rest)
 }
 
-/// The request in a frame; `None` if it holds none.
+/// Decodes a request and its id. Returns `None` if the frame is malformed.
 pub(crate) fn decode_request(frame: &Chunks) -> Option<(u64, Request)> {
     let mut reader = unseal(frame)?;
     let (kind, id) = head(&mut reader)?;
@@ -405,7 +406,7 @@ fn take_command(kind: u8, reader: &mut Reader<'_>) -> Option<Request> {
         _ => Act::CompareAndSet { expected: Numbers(&reader.array::<8>()?).u64()? },
     };
     let key = take_key(reader)?;
-    // What follows a delete's key is no part of it.
+    // A delete has no value, so bytes after its key make the frame invalid.
     let value = reader.take(if act == Act::Delete { 0 } else { reader.left() })?;
     Some(Request::Do { by, act, key, value })
 }
@@ -425,7 +426,7 @@ fn take_key(reader: &mut Reader<'_>) -> Option<Bytes> {
     reader.take(u64::from(len))
 }
 
-/// The reply in a frame; `None` if it holds none.
+/// Decodes a reply and its request id. Returns `None` if the frame is malformed.
 pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
     let mut reader = unseal(frame)?;
     let (kind, id) = head(&mut reader)?;
@@ -490,7 +491,8 @@ fn take_items(reader: &mut Reader<'_>) -> Option<Reply> {
     let mut n = Numbers(&head);
     let more = n.u8()?;
     let count = n.u32()?;
-    // An item is never shorter than its head, so a count that lies is found out early.
+    // Each item consumes at least its header, so an inflated count fails as soon as the input runs
+    // out.
     let mut items = Vec::new();
     for _ in 0..count {
         let head = reader.take(ITEM_HEAD - 2)?;

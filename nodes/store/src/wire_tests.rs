@@ -1,4 +1,4 @@
-//! Round trips of requests and replies, and garbage.
+//! Round-trip and malformed-input tests of the wire protocol.
 
 use super::*;
 use crate::command::tests::{act, by};
@@ -79,7 +79,7 @@ fn reply() -> impl Strategy<Value = Reply> {
 
 proptest! {
     #[test]
-    fn requests_and_replies_arrive(id in any::<u64>(), request in request(), reply in reply()) {
+    fn requests_and_replies_round_trip(id in any::<u64>(), request in request(), reply in reply()) {
         prop_assert_eq!(decode_request(&encode_request(id, &request)), Some((id, request)));
         let frame = encode_reply(id, &reply);
         if let Reply::Listing { items, .. } = &reply {
@@ -100,7 +100,7 @@ proptest! {
     }
 
     #[test]
-    fn a_frame_cut_short_is_nothing(
+    fn truncated_frame_is_rejected(
         request in request(),
         reply in reply(),
         cut in any::<u16>(),
@@ -111,7 +111,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_frame_is_nothing(
+    fn corrupt_frame_is_rejected(
         request in request(),
         reply in reply(),
         at in any::<prop::sample::Index>(),
@@ -129,7 +129,7 @@ proptest! {
 }
 
 #[test]
-fn a_count_that_lies_is_no_listing() {
+fn listing_with_inflated_count_is_rejected() {
     let frame = encode_reply(1, &Reply::Listing { items: Vec::new(), more: false });
     let mut bytes = frame.to_bytes().to_vec();
     let at = bytes.len() - 4;

@@ -1,6 +1,6 @@
-//! One real node on loopback: every command does what it says, a forgotten session is replaced, clients
-//! that break the rules cost their connection and nothing else, and a command of a later version ends the
-//! node. What needs several nodes is in `real_three.rs` and in the simulator.
+//! Tests of one real node on loopback: every command works, an evicted session is replaced, a
+//! misbehaving client loses only its connection, and a command from a later version stops the node.
+//! Multi-node tests are in `real_three.rs` and in the simulator.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -15,7 +15,7 @@ use store::client::{Client, Found, Item, Listing, Outcome};
 
 use crate::nodes::{Node, WITHIN, boot, config, folder, members};
 
-/// A node that is alone, a machine for its clients, and where both are.
+/// A single-node cluster, and a separate machine for its clients.
 struct Bench {
     node: Node,
     outside: Machine,
@@ -36,7 +36,7 @@ impl Bench {
         Client::new(self.outside.host(), self.members.clone(), id)
     }
 
-    /// A connection past the client library.
+    /// Opens a plain TCP connection to the node, bypassing the client library.
     fn raw(&self) -> TcpStream {
         let conn = TcpStream::connect(&self.members.all[0].client_addr.0).unwrap();
         conn.set_read_timeout(Some(WITHIN)).unwrap();
@@ -61,7 +61,7 @@ fn version(outcome: Outcome) -> u64 {
     }
 }
 
-/// Whether the other side has ended the connection, orderly or not.
+/// Returns whether the peer has closed or reset the connection.
 fn is_over(conn: &mut TcpStream) -> bool {
     match conn.read(&mut [0; 64]) {
         Ok(n) => n == 0,
@@ -70,7 +70,7 @@ fn is_over(conn: &mut TcpStream) -> bool {
 }
 
 #[test]
-fn every_command_does_what_it_says() {
+fn every_command_works() {
     let bench = Bench::new("commands", &[("max_range", "1KB")]);
     let mut client = bench.client(7);
     block_on(async {
@@ -98,14 +98,18 @@ fn every_command_does_what_it_says() {
             }
             Listing::Fail(why) => panic!("{why}"),
         };
-        // Two items of 400 bytes fit into the bound of a kilobyte.
+        // Two 400-byte items fit within the `max_range` of 1 KB.
         assert_eq!(keys(client.range(b"", b"", 100, WITHIN).await), ("ab".into(), true));
         assert_eq!(keys(client.range(b"c", b"", 100, WITHIN).await), ("cd".into(), false));
         assert_eq!(keys(client.range(b"a", b"b", 100, WITHIN).await), ("a".into(), false));
         assert_eq!(keys(client.range(b"a", b"z", 1, WITHIN).await), ("a".into(), true));
         assert_eq!(keys(client.range(b"z", b"a", 1, WITHIN).await), (String::new(), false));
 
-        assert_eq!(client.transfer(1, WITHIN).await, Outcome::Ok { version: 0 }, "it leads");
+        assert_eq!(
+            client.transfer(1, WITHIN).await,
+            Outcome::Ok { version: 0 },
+            "already the leader"
+        );
         let refused = |outcome: Outcome, why: &str| {
             assert!(matches!(outcome, Outcome::Fail(said) if said.contains(why)), "{outcome:?}");
         };
@@ -118,7 +122,7 @@ fn every_command_does_what_it_says() {
 }
 
 #[test]
-fn a_session_that_made_room_is_replaced() {
+fn evicted_session_is_replaced() {
     let bench = Bench::new("sessions", &[("max_sessions", "1")]);
     let mut one = bench.client(1);
     let mut other = bench.client(2);
@@ -133,17 +137,18 @@ fn a_session_that_made_room_is_replaced() {
 }
 
 #[test]
-fn garbage_costs_the_connection_only() {
+fn garbage_closes_only_its_connection() {
     let bench = Bench::new("garbage", &[]);
     let mut client = bench.client(1);
     block_on(async { version(client.put(b"k", 1, Bytes::new(), WITHIN).await) });
-    // A frame that is no request, and lengths of which the greatest is beyond any frame.
+    // A frame that is not a request, and other length prefixes, the largest of which exceeds the
+    // frame limit.
     for head in [[9_u8, 0, 0, 0], [0; 4], [0xff; 4], [0, 0, 0, 9]] {
         let mut conn = bench.raw();
         let mut bytes = head.to_vec();
         bytes.extend_from_slice(&[0xee; 9]);
         conn.write_all(&bytes).unwrap();
-        // The node may have ended it already.
+        // The node may have closed the connection already.
         let _ = conn.shutdown(std::net::Shutdown::Write);
         assert!(is_over(&mut conn), "{head:?}");
     }
@@ -156,15 +161,15 @@ fn garbage_costs_the_connection_only() {
 }
 
 #[test]
-fn connections_are_bounded_in_number_and_silence() {
+fn connections_are_limited_and_time_out_when_idle() {
     let settings = [("max_clients", "2"), ("idle_timeout", "300ms")];
     let bench = Bench::new("bounds", &settings);
-    // Who serves is there.
+    // Wait until the node serves clients.
     let mut client = bench.client(1);
     block_on(async { version(client.put(b"k", 1, Bytes::new(), WITHIN).await) });
     drop(client);
     let mut crowd: Vec<TcpStream> = (0..20).map(|_| bench.raw()).collect();
-    // Most are closed at once, those that were let in when they have been silent for too long.
+    // Most are closed immediately, and the accepted ones after the idle timeout.
     assert!(crowd.iter_mut().all(is_over));
     let mut client = bench.client(2);
     block_on(async { version(client.put(b"k", 2, Bytes::new(), WITHIN).await) });
@@ -172,7 +177,7 @@ fn connections_are_bounded_in_number_and_silence() {
 }
 
 #[test]
-fn a_stop_ends_connections_after_their_replies() {
+fn shutdown_closes_connections_after_their_replies() {
     let bench = Bench::new("stop", &[]);
     let mut client = bench.client(1);
     block_on(async { version(client.put(b"k", 1, Bytes::new(), WITHIN).await) });
@@ -180,19 +185,19 @@ fn a_stop_ends_connections_after_their_replies() {
     let members = bench.members.clone();
     bench.end();
     assert!(is_over(&mut silent));
-    assert!(TcpStream::connect(&members.all[0].client_addr.0).is_err(), "nobody listens");
+    assert!(TcpStream::connect(&members.all[0].client_addr.0).is_err(), "the listener is closed");
     drop(client);
 }
 
 #[test]
-fn a_command_of_a_later_version_ends_the_node() {
+fn command_from_a_later_version_stops_the_node() {
     let dir = folder("later");
     let members = Members { me: 1, ..members(1) };
     let config = store::Config::default();
     let machine = || Machine::builder("n1", dir.join("n1")).start().unwrap();
     let node = machine();
     let index = block_on(async {
-        // It takes whatever a later version may propose.
+        // This state machine accepts any command, standing in for a later version.
         let later = |_| -> Box<dyn StateMachine> { Box::new(Stateless) };
         let host = node.host();
         let raft = raft_driver::start(&host, &config.raft, &members, &[1], later).await.unwrap();
@@ -206,11 +211,11 @@ fn a_command_of_a_later_version_ends_the_node() {
         index
     });
     node.shutdown();
-    // It is never skipped, however often the node is started.
+    // The entry is never skipped, however often the node restarts.
     for _ in 0..2 {
         let node = machine();
         let ended = block_on(store::run(node.host(), config.clone(), members.clone()));
-        let why = ended.expect_err("it ends").to_string();
+        let why = ended.expect_err("the node exits with an error").to_string();
         let named = format!("entry {index} of group 1: another version of the program wrote it");
         assert!(why.starts_with(&named), "{why}");
         assert_eq!(node.panics(), Vec::<String>::new());

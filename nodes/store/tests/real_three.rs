@@ -1,7 +1,7 @@
-//! Three real machines on loopback in one process: they elect, accept puts, return them, survive
-//! the restart of one from its disk, and agree in the end. The same node code as in simulation, on
-//! the backend that touches sockets and files; what cannot be reproduced here is what the simulator is
-//! for.
+//! Tests of three real nodes on loopback in one process. They elect a leader, serve puts and gets,
+//! survive the restart of one node from its disk, and converge. This is the same node code as in
+//! simulation, on the backend with real sockets and files. Failures that cannot be reproduced here
+//! are left to the simulator.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ async fn put(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
     for _ in 0..10 {
         match client.put(key.as_bytes(), op, value.clone().into(), WITHIN).await {
             Outcome::Ok { .. } => return,
-            // Nobody else puts this key, so putting the same value once more is harmless.
+            // No other client writes this key, so repeating the put is harmless.
             Outcome::Unknown => {}
             other => panic!("put {key}: {other:?}"),
         }
     }
-    panic!("put {key}: never an answer");
+    panic!("put {key}: the outcome was unknown on every attempt");
 }
 
 async fn expect(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
@@ -46,10 +46,10 @@ async fn converge(client: &mut Client) {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    panic!("the nodes do not agree: {hashes:?}");
+    panic!("the nodes did not converge: {hashes:?}");
 }
 
-/// Writes, reads, restarts n2 while writes go on, and waits until all three agree.
+/// Writes, stops n2, keeps writing, restarts n2, and waits until all three nodes converge.
 fn scenario(name: &str, settings: &[(&str, &str)]) {
     let dir = folder(name);
     let members = members(3);
@@ -69,7 +69,8 @@ fn scenario(name: &str, settings: &[(&str, &str)]) {
         for i in 60..120 {
             let before = syncs();
             put(&mut client, &format!("key{}", i % 20), i, value(i)).await;
-            // The two that are left are the quorum: neither may answer for what it has not synced.
+            // The two remaining nodes are the quorum, so both must fsync before a write is
+            // acknowledged.
             let after = syncs();
             assert!(after[0] > before[0] && after[1] > before[1], "{i}: {before:?}, {after:?}");
         }
@@ -78,7 +79,7 @@ fn scenario(name: &str, settings: &[(&str, &str)]) {
             expect(&mut client, &format!("key{}", i % 20), i, value(i)).await;
         }
         converge(&mut client).await;
-        // Everybody restarts: what was acknowledged is still there.
+        // Acknowledged writes survive a restart of all nodes.
         for node in &mut nodes {
             node.take().unwrap().stop().await;
         }
@@ -98,17 +99,17 @@ fn scenario(name: &str, settings: &[(&str, &str)]) {
 }
 
 #[test]
-fn three_machines_keep_what_they_acknowledge() {
+fn acknowledged_writes_survive_restarts() {
     scenario("stream", &[]);
 }
 
 #[test]
-fn a_restarted_machine_catches_up_by_snapshot() {
+fn restarted_node_catches_up_from_a_snapshot() {
     let settings = [("snapshot_every", "10"), ("keep_entries", "2"), ("wal_segment", "64KiB")];
     scenario("snapshot", &settings);
 }
 
 #[test]
-fn request_and_response_serve_as_well() {
+fn request_response_transport_works() {
     scenario("request", &[("transport", "request"), ("snapshot_phase", "equal")]);
 }

@@ -1,10 +1,12 @@
-//! A machine for tests of what a node does to its disk: files in memory of which it is known what is
-//! durable, a budget of disk operations after which the machine stands still for ever, so much room and
-//! memory, and syncs that can be held up. Everything else completes at once, so a future that is polled
-//! once is through, or waits for ever. Of the network there is only what a peer has sent; tasks are not run.
+//! A fake host backend for testing a node's disk I/O. Its files are in memory, and it tracks which
+//! data is durable. A test can limit disk space and memory, delay fsyncs, and set a budget of disk
+//! operations after which the disk blocks forever. Everything else completes immediately, so a
+//! future either completes on its first poll or stays pending. The network only delivers scripted
+//! messages from a peer, and tasks cannot be spawned.
 //!
-//! A power loss takes what was not synced, but for a prefix that the caller chooses: of each file's
-//! changes, with garbage at its end if he likes, and of the changes of names.
+//! A power loss discards everything that was not fsynced, except for prefixes that the caller
+//! chooses: one of each file's changes, optionally ending in garbage, and one of the directory
+//! changes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
@@ -28,32 +30,32 @@ struct Inode {
 struct State {
     inodes: Vec<Inode>,
     names: BTreeMap<String, usize>,
-    /// The names as they were before each change since the last `sync_dir`, the oldest first.
+    /// The directory as it was before each change since the last `sync_dir`, oldest first.
     journal: Vec<BTreeMap<String, usize>>,
     open: BTreeMap<FileId, usize>,
     next: u64,
     now: u64,
-    /// Whether sleepers wait for `set_now` instead of making time pass.
+    /// Whether time advances only by `set_now`, rather than by sleeping.
     still: bool,
     room: u64,
-    /// Room that the end of each sleep brings.
+    /// The disk space that each sleep frees, in bytes.
     relief: u64,
     budget: u64,
     good_syncs: u64,
     holds_syncs: bool,
-    /// The largest object that there is memory for.
+    /// The largest allocation that succeeds, in bytes.
     largest: u64,
     claims: BTreeMap<u64, u64>,
     claimed_most: u64,
     collections: u64,
-    /// Frames that the peer has sent.
+    /// Messages from the peer that have not been received yet.
     arriving: VecDeque<Chunks>,
     boots: u64,
     planted: Option<&'static str>,
-    /// The word and the text of each fact.
+    /// The name and text of each emitted event.
     said: Vec<(String, String)>,
     synced: Vec<String>,
-    /// Bytes that were written in place of durable ones.
+    /// The number of durable bytes that were overwritten in place.
     overwritten: u64,
     work: BTreeMap<&'static str, (u64, u64)>,
 }
@@ -64,22 +66,23 @@ enum Outcome {
     Never,
 }
 
-/// The machine. Clones share it.
+/// The fake machine. Clones share its state.
 #[derive(Clone)]
 pub struct TestMachine(Arc<Mutex<(State, BTreeMap<Ticket, Outcome>)>>);
 
-/// What is left of what was not durable: numbers of any size that choose.
+/// Selects how much unsynced data survives a power loss. The numbers may have any size, and are
+/// reduced modulo the number of possibilities.
 #[derive(Clone, Copy, Debug)]
 pub struct Loss {
-    /// How many changes of names are left.
+    /// How many unsynced directory changes (creates, renames, unlinks) survive.
     pub names: u64,
-    /// How many bytes of each file's changes.
+    /// How many unsynced bytes of each file survive.
     pub bytes: u64,
-    /// Whether the last of these are others.
+    /// Whether the last surviving bytes are corrupted.
     pub garbage: bool,
 }
 
-/// Nothing that was not synced.
+/// A power loss that discards everything that was not fsynced.
 pub const ALL: Loss = Loss { names: 0, bytes: 0, garbage: false };
 
 impl Default for TestMachine {
@@ -89,13 +92,14 @@ impl Default for TestMachine {
 }
 
 impl TestMachine {
-    /// An empty disk.
+    /// Creates a machine with an empty disk.
     pub fn new() -> TestMachine {
         let largest = u64::MAX;
         TestMachine::of(State { largest, ..State::default() })
     }
 
-    /// A machine that has all it needs, with that on its disk.
+    /// Creates a machine from `state`, with unlimited disk space, disk operations and successful
+    /// fsyncs.
     fn of(state: State) -> TestMachine {
         let most = u64::MAX;
         let state = State { room: most, budget: most, good_syncs: most, ..state };
@@ -111,63 +115,65 @@ impl TestMachine {
         self.clone()
     }
 
-    /// A boot on it.
+    /// Boots the machine and returns its `Host`.
     pub fn host(&self) -> Host {
         self.lock().0.boots += 1;
         Host::new(Arc::new(self.clone()))
     }
 
-    /// The machine stands still after so many disk operations from now on.
+    /// Allows `budget` more disk operations, after which they block forever.
     pub fn with_budget(&self, budget: u64) -> TestMachine {
         self.with(|state| state.budget = budget)
     }
 
-    /// So many bytes fit from now on, and so many more after each sleep.
+    /// Sets the free disk space to `free` bytes. Each sleep frees another `freed_per_sleep` bytes.
     pub fn with_room(&self, room: u64, relief: u64) -> TestMachine {
         self.with(|state| (state.room, state.relief) = (room, relief))
     }
 
-    /// So many syncs go well from now on; the next one is refused for lack of room, once.
+    /// Lets `count` more fsyncs succeed. The next one then fails once with `StorageFull`.
     pub fn with_good_syncs(&self, count: u64) -> TestMachine {
         self.with(|state| state.good_syncs = count)
     }
 
-    /// No object may be larger than that.
+    /// Makes memory reservations larger than `bytes` fail.
     pub fn with_largest(&self, bytes: u64) -> TestMachine {
         self.with(|state| state.largest = bytes)
     }
 
-    /// The defect of this name is planted.
+    /// Enables the injected bug `name`.
     pub fn with_plant(&self, word: &'static str) -> TestMachine {
         self.with(|state| state.planted = Some(word))
     }
 
-    /// Syncs wait until this is called again with `false`.
+    /// While `hold` is true, fsyncs stay pending.
     pub fn hold_syncs(&self, hold: bool) {
         self.lock().0.holds_syncs = hold;
     }
 
-    /// The peer sends these frames, and then nothing.
+    /// Queues messages from the peer. Once they are consumed, receiving blocks forever.
     pub fn receives(&self, frames: &[&Chunks]) {
         self.lock().0.arriving.extend(frames.iter().map(|frame| (*frame).clone()));
     }
 
-    /// Time does not pass any more by itself.
+    /// Stops sleeps from advancing the clock, so that only `set_now` does.
     pub fn stand_still(&self) {
         self.lock().0.still = true;
     }
 
-    /// What the clock says from now on.
+    /// Sets the monotonic clock, in nanoseconds.
     pub fn set_now(&self, now: u64) {
         self.lock().0.now = now;
     }
 
-    /// What a process that was killed leaves, or what a power loss leaves that takes all it can.
+    /// Returns the machine as it is after a process crash or, if `power_loss` is set, after losing
+    /// all unsynced data.
     pub fn after(&self, power_loss: bool) -> TestMachine {
         self.after_loss(power_loss.then_some(ALL))
     }
 
-    /// What a process that was killed leaves, or what that power loss leaves.
+    /// Returns the machine as it is after the power loss `loss`, or after a process crash if that
+    /// is `None`.
     pub fn after_loss(&self, loss: Option<Loss>) -> TestMachine {
         let mut state = self.lock().0.clone();
         (state.open, state.holds_syncs) = (BTreeMap::new(), false);
@@ -183,13 +189,13 @@ impl TestMachine {
         TestMachine::of(state)
     }
 
-    /// All files by name.
+    /// Returns the contents of all files, by name.
     pub fn files(&self) -> BTreeMap<String, Vec<u8>> {
         let state = &self.lock().0;
         state.names.iter().map(|(n, i)| (n.clone(), state.inodes[*i].bytes.clone())).collect()
     }
 
-    /// Puts a durable file there.
+    /// Creates a durable file.
     pub fn put(&self, name: &str, bytes: &[u8]) {
         let state = &mut self.lock().0;
         state.inodes.push(Inode { bytes: bytes.to_vec(), durable: bytes.to_vec() });
@@ -197,39 +203,39 @@ impl TestMachine {
         state.journal.clear();
     }
 
-    /// The words of the facts that were stated, and `aborted` for each connection that was.
+    /// Returns the names of the emitted events, plus `aborted` for each aborted connection.
     pub fn words(&self) -> Vec<String> {
         self.lock().0.said.iter().map(|(word, _)| word.clone()).collect()
     }
 
-    /// The texts of the facts that were stated.
+    /// Returns the texts of the emitted events.
     pub fn said(&self) -> Vec<String> {
         self.lock().0.said.iter().map(|(_, text)| text.clone()).collect()
     }
 
-    /// The files that were synced, in order.
+    /// Returns the names of the fsynced files, in order.
     pub fn synced(&self) -> Vec<String> {
         self.lock().0.synced.clone()
     }
 
-    /// How many durable bytes were overwritten in place.
+    /// Returns how many durable bytes were overwritten in place.
     pub fn overwritten(&self) -> u64 {
         self.lock().0.overwritten
     }
 
-    /// How many pieces of that work were charged, and their bytes.
+    /// Returns how often CPU work of this kind was charged, and its total bytes.
     pub fn work(&self, kind: &'static str) -> (u64, u64) {
         self.lock().0.work.get(kind).copied().unwrap_or_default()
     }
 
-    /// Bytes that are claimed, the most that were at a time, and how often memory was collected.
+    /// Returns the reserved bytes, their peak, and the number of garbage collections.
     pub fn memory_used(&self) -> (u64, u64, u64) {
         let state = &self.lock().0;
         (state.claims.values().sum(), state.claimed_most, state.collections)
     }
 }
 
-/// Polls once: what it comes to, or `None` if it waits.
+/// Polls a future once. Returns its output, or `None` if it is pending.
 pub fn at_once<T>(work: impl Future<Output = T>) -> Option<T> {
     match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(out) => Some(out),
@@ -356,7 +362,7 @@ impl State {
             }
             Op::Len { file } => Ok(Done::Number(self.inode(file).bytes.len() as u64)),
             Op::Space => Ok(Done::Number(self.room)),
-            other => panic!("{other:?} is no disk operation"),
+            other => panic!("{other:?} is not a disk operation"),
         }
     }
 }
@@ -438,7 +444,7 @@ impl Backend for TestMachine {
     }
 
     fn spawn(&self, _: ThreadId, what: &'static str, _: BoxFuture) -> TaskId {
-        panic!("{what} is not run here")
+        panic!("cannot spawn {what}: the test machine does not run tasks")
     }
 
     fn cancel(&self, _: TaskId) {}

@@ -1,5 +1,6 @@
-//! A store of three processes on loopback, or as many as a test asks for: how they are started, asked and
-//! stopped, and what their logs say of elections. One cluster runs at a time.
+//! A store cluster of real processes on loopback, three by default. Provides helpers to start,
+//! query and stop the nodes, and to read elections from their logs. Only one cluster runs at a
+//! time.
 
 use std::fs::File;
 use std::net::TcpStream;
@@ -18,23 +19,24 @@ use tokio_real::runtime::Runtime;
 
 use crate::process::{Folder, PATIENCE, Process, address, alone, program, until};
 
-/// For a machine of two cores on which other things run.
+/// Timeouts that are long enough for a busy two-core machine.
 const CALM: &str = "heartbeat = \"100ms\"\nelection_timeout = \"500ms..1s\"\n";
 
-/// The program with these arguments, run to its end.
+/// Runs the program with these arguments until it exits.
 pub fn real(arguments: &[&str]) -> Output {
     program(arguments).output().unwrap()
 }
 
-/// The value that an operation of a client puts: long enough to fill log segments, and its own.
+/// Returns the value that `client` writes in operation `op`. It is unique, and long enough to fill
+/// log segments.
 pub fn value(client: u64, op: u64) -> Bytes {
     format!("{client}/{op};").repeat(1 + (op as usize * 37) % 200).into()
 }
 
-/// How a node's log says that it leads.
+/// The text that a node logs when it becomes leader.
 const LEADS: &str = ": leader, term ";
 
-/// The term and the leader that a line of a node's log tells of, if it does.
+/// Parses the term and the leader from a log line of node `id`, if it has them.
 fn reign(id: u64, line: &str) -> Option<(u64, u64)> {
     let number = |before: &str| -> Option<u64> {
         let rest = line.split_once(before)?.1;
@@ -54,12 +56,13 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Three nodes that have elected a leader. `net` is this test's part of the loopback network.
+    /// Starts three nodes and waits for a leader. `net` selects this test's part of the loopback
+    /// network.
     pub fn start(name: &str, net: u8, settings: &str) -> Cluster {
         Cluster::start_of(3, name, net, settings)
     }
 
-    /// So many nodes, of which a majority follows the same leader.
+    /// Starts `count` nodes and waits for a leader.
     pub fn start_of(count: u64, name: &str, net: u8, settings: &str) -> Cluster {
         let mut cluster = Cluster::prepare(count, name, net, settings);
         cluster.ids().for_each(|id| cluster.boot(id));
@@ -99,12 +102,12 @@ impl Cluster {
         self.dir.join(format!("n{id}"))
     }
 
-    /// What a node has said since the test began.
+    /// Returns a node's log since the test began.
     pub fn log(&self, id: u64) -> String {
         self.dir.log(&format!("n{id}"))
     }
 
-    /// Every line in which a node tells of elections, in any boot of the test so far.
+    /// Returns all log lines about elections, from every boot so far.
     pub fn elections(&self) -> Vec<String> {
         let logs: Vec<String> = self.ids().map(|id| self.log(id)).collect();
         let lines = logs.iter().flat_map(|log| log.lines());
@@ -112,13 +115,15 @@ impl Cluster {
         lines.filter(tells).map(str::to_string).collect()
     }
 
-    /// The highest term of which any node has told who leads, and that leader; (0, 0) before the first.
+    /// Returns the highest term whose leader any node has logged, and that leader, or (0, 0) if
+    /// there is none.
     pub fn reign(&self) -> (u64, u64) {
         let known = self.ids().map(|id| self.log(id).lines().filter_map(|l| reign(id, l)).max());
         known.flatten().max().unwrap_or((0, 0))
     }
 
-    /// Whether a node's last word on elections is that it leads, and nobody tells of a later leader.
+    /// Returns whether the node's last election line shows it as leader, and no node has logged a
+    /// later leader.
     pub fn leads(&self, id: u64) -> bool {
         let log = self.log(id);
         let last = log.lines().rfind(|line| line.contains(", term "));
@@ -133,33 +138,33 @@ impl Cluster {
         node.arg("--data").arg(self.folder(id)).env("WAVETANK_LOG", "wavetank=info,warn");
         let node = Process::start(node.stdout(Stdio::null()).stderr(log));
         let before = self.nodes[id as usize - 1].replace(node);
-        assert!(before.is_none(), "n{id} runs already");
+        assert!(before.is_none(), "n{id} is already running");
     }
 
     pub fn pid(&self, id: u64) -> u32 {
-        self.nodes[id as usize - 1].as_ref().expect("it runs").id()
+        self.nodes[id as usize - 1].as_ref().expect("the node is running").id()
     }
 
     fn taken(&mut self, id: u64) -> Process {
-        self.nodes[id as usize - 1].take().expect("it runs")
+        self.nodes[id as usize - 1].take().expect("the node is running")
     }
 
-    /// `kill -9`: nothing is flushed, nothing is said.
+    /// Kills a node with SIGKILL, so that it flushes and logs nothing.
     pub fn kill(&mut self, id: u64) {
         drop(self.taken(id));
     }
 
-    /// SIGTERM, and what it came to.
+    /// Stops a node with SIGTERM and returns its exit status.
     pub fn stop(&mut self, id: u64) -> ExitStatus {
         self.taken(id).stop(Signal::TERM)
     }
 
-    /// Waits until a node has ended by itself.
+    /// Waits for a node to exit by itself.
     pub fn ended(&mut self, id: u64) -> ExitStatus {
         self.taken(id).ended()
     }
 
-    /// Stops those that run, in order.
+    /// Stops all running nodes in order of id, and asserts that each exits with 0.
     pub fn stop_all(&mut self) {
         for id in self.ids().filter(|id| self.nodes[*id as usize - 1].is_some()).collect::<Vec<_>>()
         {
@@ -172,7 +177,7 @@ impl Cluster {
         Client::new(self.outside.host(), self.members.clone(), id)
     }
 
-    /// Puts that all must succeed.
+    /// Writes one key per operation in `ops`, and asserts that every put succeeds.
     pub fn put_all(&self, client: &mut Client, ops: Range<u64>) {
         for op in ops {
             let key = format!("{}/{op:08}", client.id());
@@ -182,7 +187,7 @@ impl Cluster {
         }
     }
 
-    /// Gets that must all find what a client put.
+    /// Asserts that the values that client `writer` wrote in `ops` can be read back.
     pub fn expect_all(&self, of: u64, ops: Range<u64>) {
         let mut client = self.client(0);
         for op in ops {
@@ -194,14 +199,14 @@ impl Cluster {
         }
     }
 
-    /// What each node says of itself.
+    /// Returns each node's status, or `None` if it does not respond.
     pub fn statuses(&self) -> Vec<Option<Status>> {
         let mut client = self.client(0);
         let mut status = |id| self.runtime.block_on(client.status(id, Duration::from_secs(2)));
         self.ids().map(&mut status).collect()
     }
 
-    /// The node that leads, by its own word and that of a majority.
+    /// Waits for a node that at least two nodes, itself included, report as the leader.
     pub fn leader(&self) -> u64 {
         until("a leader", || {
             let statuses = self.statuses();
@@ -211,16 +216,16 @@ impl Cluster {
         })
     }
 
-    /// All of them, once they hold the same.
+    /// Waits until all nodes report the same status and a leader, and returns that status.
     pub fn agreed(&self) -> Status {
-        until("agreement of three nodes", || {
+        until("all nodes to converge", || {
             let statuses = self.statuses();
             let first = statuses[0]?;
             (first.leader > 0 && statuses.iter().all(|s| *s == Some(first))).then_some(first)
         })
     }
 
-    /// A connection to one of a node's two ports, without any client behind it.
+    /// Opens a plain TCP connection to a node's peer or client port.
     pub fn raw(addr: &Addr) -> std::io::Result<TcpStream> {
         let raw = TcpStream::connect(&addr.0)?;
         raw.set_read_timeout(Some(Duration::from_secs(2)))?;

@@ -1,7 +1,8 @@
-//! Processes of the real program, with a folder and addresses of this test's own, that end with the test
-//! whatever happens to it. Everything waits by looking again until a deadline, never for a fixed time.
+//! Helpers to run the real program with a per-test directory and addresses. Processes are killed
+//! when the test ends, even if it fails. All waits poll until a deadline, and never sleep for a
+//! fixed time.
 //!
-//! Left out: what they are asked, which each test knows for itself.
+//! The requests to send are in the individual tests.
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 use host::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How long anything may take before the test gives up; far more than it takes.
+/// The timeout for any wait in a test; far longer than normally needed.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Excludes other tests until the guard is dropped. Tests that start processes would compete for CPUs and the
@@ -22,33 +23,34 @@ pub fn alone() -> MutexGuard<'static, ()> {
     ONE.lock()
 }
 
-/// Looks again until there is something, and gives up loudly.
+/// Calls `poll` until it returns a value. Panics after `TIMEOUT`.
 pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(start.elapsed() < PATIENCE, "in vain: {what}");
+        assert!(start.elapsed() < PATIENCE, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// The program with these arguments.
+/// Builds a command that runs the program with these arguments.
 pub fn program(words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_wavetank-node"));
     command.args(words).env_remove("WAVETANK_LOG").stdin(Stdio::null());
     command
 }
 
-/// An address of this process; `net` is the test's part of the loopback network.
+/// Returns a loopback address that is unique to this process. `net` selects the test's part of the
+/// loopback network.
 pub fn address(net: u8, port: u64) -> String {
     let pid = std::process::id();
     format!("127.{net}.{}.{}:{port}", pid >> 8 & 0xff, pid & 0xff)
 }
 
-/// A folder that is empty at first and goes with the test. If that fails, the ends of the logs in it are
-/// printed.
+/// A directory that starts empty and is removed when the test passes. If the test fails, the tails
+/// of its log files are printed.
 pub struct Folder(PathBuf);
 
 impl Folder {
@@ -60,7 +62,7 @@ impl Folder {
         Folder(dir)
     }
 
-    /// What a node of that name has said since the test began.
+    /// Returns the log of the node `name` since the test began.
     pub fn log(&self, name: &str) -> String {
         std::fs::read_to_string(self.log_file(name)).unwrap_or_default()
     }
@@ -96,7 +98,7 @@ impl Drop for Folder {
     }
 }
 
-/// A running process. `kill -9` is what it meets when it is dropped: nothing is flushed, nothing is said.
+/// A running process. Dropping it sends SIGKILL, so that it flushes and logs nothing.
 pub struct Process(Child);
 
 impl Drop for Process {
@@ -115,19 +117,19 @@ impl Process {
         self.0.id()
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits for the process to exit by itself.
     pub fn ended(mut self) -> ExitStatus {
-        until("the end of a process", || self.0.try_wait().unwrap())
+        until("the process to exit", || self.0.try_wait().unwrap())
     }
 
-    /// Sends a signal, and says what it came to.
+    /// Sends a signal and returns the exit status.
     pub fn stop(self, signal: Signal) -> ExitStatus {
         kill_process(Pid::from_child(&self.0), signal).unwrap();
         self.ended()
     }
 }
 
-/// A line of a process's status file, in kB.
+/// Returns the value of a field in `/proc/PID/status`, such as `VmRSS`, in kB.
 pub fn memory(pid: u32, line: &str) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = text.lines().find_map(|l| l.strip_prefix(line)?.strip_prefix(':')).unwrap();

@@ -1,13 +1,13 @@
-//! What changed in a table since an index, for a snapshot that rests on an earlier one: the items whose
-//! version is later, the keys that are gone since, and all sessions, which are few and small. What came
-//! and went meanwhile is not in it. To find the items each key's version is looked at, and no value.
+//! Deltas for incremental snapshots. A delta since a log index holds the items with a later
+//! version, the keys deleted since then, and all sessions, which are few and small. Intermediate
+//! values are not included. Finding the items scans each key's version, but no values.
 //!
 //! ```text
-//! count of items, last index, count of sessions, since, count of keys that are gone
-//! the sessions; each such key with its length in front; the items, as in a whole image
+//! item count, last index, session count, since, deleted key count
+//! the sessions; each deleted key, prefixed by its length; the items, as in a full image
 //! ```
 //!
-//! The keys that are gone are known since the last whole image; from before it there is no delta.
+//! Deleted keys are tracked only since the last full image, so a delta cannot start before it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use host::Chunks;
@@ -18,22 +18,23 @@ use super::{Table, items, put_item, take_item};
 use crate::command::MAX_KEY;
 use crate::session::{self, Sessions};
 
-/// Bytes before the sessions.
+/// The size of a delta's header in bytes.
 const HEAD: u64 = 40;
 
 impl Table {
-    /// What is gone by now need not be known for a later delta.
+    /// Makes the current index the earliest base for deltas, and forgets the keys deleted so far.
     pub(crate) fn begin_deltas(&mut self) {
         self.removed.clear();
         self.deltas_from = self.index;
     }
 
-    /// What changed since the entry at that index was applied.
+    /// Returns the changes after the log index `since`, or `None` if that is before the last full
+    /// image.
     pub(crate) fn delta(&self, since: u64) -> Option<Image> {
         if since < self.deltas_from {
             return None;
         }
-        // Planted: a column of versions names what is there. What is gone has none.
+        // Injected bug: changes are found only by scanning versions, and deleted keys have none.
         let told = !self.plants.delta_skips_removed;
         let removed = || self.removed.iter().filter(|(_, at)| **at > since && told);
         let changed = || self.items.iter().filter(|(_, item)| item.version > since);
@@ -56,7 +57,8 @@ impl Table {
         Some(image)
     }
 
-    /// Carries out a delta; `None`, and the table is of no use any more, if it is none of this table's.
+    /// Applies a delta. Returns `None` if it is malformed or does not fit this table, which is then
+    /// unusable.
     pub(crate) fn patch(&mut self, delta: &Chunks) -> Option<()> {
         let mut reader = Reader::new(delta);
         let head = reader.take(HEAD)?;

@@ -1,5 +1,5 @@
-//! Real nodes on loopback in this process, each a machine of its own, at ports that were free a moment
-//! ago. Left out: their clients, which each test has of its own.
+//! Runs real nodes on loopback in this process, each on a separate `Machine`, on ports that were
+//! just free. Each test creates its clients itself.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 pub const WITHIN: Duration = Duration::from_secs(20);
 
-/// A running node and the end of its `run`.
+/// A running node, and a receiver for the result of its `run`.
 pub struct Node {
     pub machine: Machine,
     ended: oneshot::Receiver<std::io::Result<()>>,
@@ -34,12 +34,12 @@ impl Node {
         self.machine.stop();
         self.ended.await.unwrap().unwrap();
         assert_eq!(self.machine.panics(), Vec::<String>::new());
-        // A machine's end waits for its threads, which a task of a runtime may not.
+        // `shutdown` joins the machine's threads, so it must not block an async task.
         tokio::task::spawn_blocking(|| self.machine.shutdown()).await.unwrap();
     }
 }
 
-/// So many members.
+/// Returns `count` members on free loopback ports.
 pub fn members(count: usize) -> Members {
     let free = || std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let listeners: Vec<_> = (0..2 * count).map(|_| free()).collect();
@@ -48,7 +48,7 @@ pub fn members(count: usize) -> Members {
     Members { me: 0, all: (0..count).map(member).collect() }
 }
 
-/// An empty folder.
+/// Creates an empty temporary directory.
 pub fn folder(name: &str) -> PathBuf {
     let dir = std::env::temp_dir().join(format!("wavetank-{name}-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
