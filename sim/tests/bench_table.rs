@@ -1,4 +1,4 @@
-//! What CI says of a change in speed.
+//! Tests how CI reports a change in a benchmark's instruction count.
 
 #[path = "../benches/table.rs"]
 mod table;
@@ -6,7 +6,7 @@ mod table;
 use table::{Figures, HEAD, change, line};
 
 #[test]
-fn more_than_three_percent_are_a_line() {
+fn changes_above_three_percent_are_reported() {
     let time = std::time::Duration::from_millis(5);
     let instructions = Some(200_000_000);
     let row = line("swarm", "30 ms", &Figures { time, instructions, counts: [1000, 0, 50_000] });

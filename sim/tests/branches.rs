@@ -1,16 +1,17 @@
-//! Where did it go wrong: `diff`, `state`, `cause` and branches, as a developer uses them on a seed. A branch
-//! is its seed's run up to its instant and then another; a trace file stands for the run that wrote it; the
-//! knee of a planted defect that a power loss brings out is that power loss.
+//! Tests the tools for debugging a seed: `diff`, `state`, `cause` and branches. A branch matches
+//! its seed's run up to the branch point and then diverges. A trace file can replace the run that
+//! wrote it. For an injected bug that needs a power loss, `cause` identifies that power loss as the
+//! point where the failure becomes certain.
 
 use serde_json::Value;
 
 use crate::{program, seeds};
 
 fn one(line: &str) -> Value {
-    program::json(line).into_iter().next().expect("one object")
+    program::json(line).into_iter().next().expect("the command prints a JSON object")
 }
 
-/// How a command that is refused ends, and what it complains of.
+/// Runs a command that is expected to be rejected. Returns its exit code and stderr.
 fn refused(line: &str) -> (Option<i32>, String) {
     let arguments: Vec<&str> = line.split_whitespace().collect();
     let output = program::wavetank(&arguments);
@@ -18,20 +19,20 @@ fn refused(line: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn a_branch_is_its_seeds_run_until_its_instant() {
+fn branch_matches_its_seed_until_the_branch_point() {
     let seen = one("diff swarm@3 swarm@3 --branch 2.5s:1");
     assert_eq!(seen["same"], false);
-    for side in seen["first"].as_array().expect("two") {
+    for side in seen["first"].as_array().expect("an array with one event per run") {
         assert!(side["at_ns"].as_u64().expect("a time") >= 2_500_000_000, "{side}");
     }
     let other = one("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:2");
-    assert_eq!(other["same"], false, "two branches are two runs");
+    assert_eq!(other["same"], false, "different branches should be different runs");
     let again = one("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:1");
     assert_eq!(again["same"], true, "a branch is reproducible");
 }
 
 #[test]
-fn a_branch_that_is_kept_as_a_plan_replays() {
+fn branch_saved_as_a_plan_replays() {
     let dir = program::scratch("branches_plan");
     let plan = dir.join("plan.toml");
     let line = format!("run swarm --seed 3 --branch 2.5s:1 --keep-plan {}", plan.display());
@@ -41,7 +42,7 @@ fn a_branch_that_is_kept_as_a_plan_replays() {
 }
 
 #[test]
-fn a_trace_file_stands_for_its_run() {
+fn diff_accepts_a_trace_file_instead_of_a_run() {
     let dir = program::scratch("branches_trace");
     let file = dir.join("trace.jsonl");
     one(&format!("run leader_crash --seed 4 --keep-trace {}", file.display()));
@@ -50,14 +51,14 @@ fn a_trace_file_stands_for_its_run() {
     let seen = one(&format!("{line} --set cluster.config.heartbeat=20ms"));
     assert_eq!(seen["same"], false);
     assert!(!seen["hosts"].as_array().expect("a list").is_empty());
-    std::fs::write(&file, "{}\n").expect("written");
+    std::fs::write(&file, "{}\n").expect("the trace file is writable");
     let (code, err) = refused(&line);
     assert_eq!(code, Some(65), "{err}");
     assert!(err.contains("trace.jsonl:1"), "{err}");
 }
 
 #[test]
-fn how_things_stand_is_told_without_changing_them() {
+fn state_reports_hosts_without_changing_the_run() {
     let seen = one("state leader_crash --seed 4 --at 1.5s --host n1");
     let hosts = seen["hosts"].as_array().expect("a list");
     assert_eq!((hosts.len(), hosts[0]["host"].as_str()), (1, Some("n1")));
@@ -69,7 +70,7 @@ fn how_things_stand_is_told_without_changing_them() {
     assert!(said.iter().any(|s| s["field"] == "term" && s["source"] == "raft"), "{said:?}");
     let tasks = hosts[0]["tasks"].as_array().expect("a list");
     assert!(tasks.iter().any(|t| t["waits_for"] == "somebody to connect"), "{tasks:?}");
-    // Seconds as a story prints them, and the last instant there is.
+    // `--at` accepts seconds as the timeline prints them, and `end` for the last instant.
     let us = |ns: &Value| ns.as_u64().expect("a time") / 1_000;
     assert_eq!(us(&one("state leader_crash --seed 4 --at 1.967")["at_ns"]), 1_967_000);
     let run = program::run("leader_crash --seed 4");
@@ -81,16 +82,16 @@ fn how_things_stand_is_told_without_changing_them() {
     assert!(code == Some(64) && err.contains("n9"), "{code:?} {err}");
 }
 
-/// Whether `cause` finds that the failure went from unlikely to certain at a power loss.
+/// Returns whether `cause` finds that the failure went from unlikely to certain at a power loss.
 fn is_decided_by_a_power_loss(failing: &str) -> bool {
     let seen = one(&format!("cause {failing} --branches 12"));
     assert_eq!(seen["check"], "one_vote_per_term");
-    let knee = seen["knee"].as_array().expect("a knee");
+    let knee = seen["knee"].as_array().expect("the interval in which the failure becomes certain");
     let knee: Vec<u64> = knee.iter().flat_map(Value::as_u64).collect();
-    let ladder = seen["ladder"].as_array().expect("a ladder");
-    let share = |r: &Value| r["share"].as_f64().expect("a share");
+    let ladder = seen["ladder"].as_array().expect("an array of branch points");
+    let share = |r: &Value| r["share"].as_f64().expect("a failure rate");
     let first = share(&ladder[0]);
-    let last = share(ladder.last().expect("rungs"));
+    let last = share(ladder.last().expect("at least one branch point"));
     let dir = program::scratch("branches_cause");
     let plan = dir.join("plan.toml");
     one(&format!("run {failing} --keep-plan {}", plan.display()));
@@ -108,16 +109,20 @@ fn is_decided_by_a_power_loss(failing: &str) -> bool {
             }
         }
     }
-    println!("{failing}: from {first} to {last}, with {inside:?} within {knee:?}");
+    println!(
+        "{failing}: failure rate rises from {first} to {last}; faults {inside:?} fire within \
+         {knee:?}"
+    );
     first < 0.5 && last > 0.9 && inside.contains(&"power_loss".to_string())
 }
 
 #[test]
-fn the_cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
+fn cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
     let line = |seed| format!("swarm --seed {seed} --plant vote_before_fsync");
     let fails =
         |seed: &u64| program::run(&line(*seed))["violations"][0]["check"] == "one_vote_per_term";
-    // In some failing seeds a later fault decides whether the host votes again, but not in five in a row.
+    // In some failing seeds a later fault decides whether the host votes again, but not in five
+    // consecutive ones.
     let failing = (0..5000).filter(fails).take(5);
     seeds::find("decided_by_power_loss", failing, |seed| {
         fails(&seed) && is_decided_by_a_power_loss(&line(seed))
@@ -126,9 +131,10 @@ fn the_cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
     assert!(code == Some(64) && err.contains("nothing to explain"), "{code:?} {err}");
 }
 
-/// What a scenario expects is no failure: a seed that also fails otherwise is explained by that.
+/// An expected symptom is not a failure. If a seed also fails another check, `cause` explains that
+/// check.
 #[test]
-fn a_cause_is_that_of_what_was_not_expected() {
+fn cause_explains_the_unexpected_violation() {
     let dir = program::scratch("branches_expected");
     let file = dir.join("expected.toml");
     let text = std::fs::read_to_string(program::root().join("sim/tests/drifting_leader.toml"));
@@ -142,7 +148,7 @@ fn a_cause_is_that_of_what_was_not_expected() {
         assert!(text.contains(from), "{from}");
         text = text.replace(from, to);
     }
-    std::fs::write(&file, text).expect("written");
+    std::fs::write(&file, text).expect("the scenario file is writable");
     let typed = format!("{} --plant ack_before_fsync", file.display());
     let seeds = program::json(&format!("sweep {typed} --seeds 0..20 --out {}/out", dir.display()));
     let checks = |seed: &Value| -> Vec<String> {
@@ -151,14 +157,15 @@ fn a_cause_is_that_of_what_was_not_expected() {
     };
     let expected = "fsync_before_ack".to_string();
     let both = |seed: &&Value| checks(seed).len() > 1 && checks(seed).contains(&expected);
-    let seed = seeds.iter().find(both).expect("a seed that fails in both ways");
+    let seed =
+        seeds.iter().find(both).expect("a seed that fails both the expected check and another one");
     let line = format!("cause {typed} --seed {} --branches 2 --rungs 2 --rounds 1", seed["seed"]);
     let other = checks(seed).into_iter().find(|check| *check != expected);
     assert_eq!(one(&line)["check"].as_str(), other.as_deref(), "{seed}");
 }
 
 #[test]
-fn states_that_are_rare_are_searched_from_where_they_were_reached() {
+fn sweep_branches_from_seeds_that_reach_a_rare_state() {
     let dir = program::scratch("branches_at");
     let line = "sweep swarm --seeds 0..12 --branch-at snapshot_installed --branches 3";
     let seeds = program::json(&format!("{line} --out {}", dir.display()));
@@ -169,10 +176,14 @@ fn states_that_are_rare_are_searched_from_where_they_were_reached() {
     });
     let branched: Vec<&Value> =
         seeds.iter().filter(|o| o["branches"].as_array().is_some_and(|b| b.len() == 3)).collect();
-    assert_eq!(branched.len(), reached.count(), "each seed that gets there, and no other");
+    assert_eq!(
+        branched.len(),
+        reached.count(),
+        "exactly the seeds that reach the state should branch"
+    );
     assert!(!branched.is_empty());
     assert_eq!(summary["summary"]["branches"], 3 * branched.len());
-    // What branches did counts too: their plans begin where their seed's does.
+    // The summary also counts the faults of branches, whose plans start like their seed's plan.
     for kind in summary["summary"]["faults"].as_array().expect("a list") {
         let of = |part: &Value| {
             let all = part["faults"].as_array().into_iter().flatten();
@@ -188,13 +199,13 @@ fn states_that_are_rare_are_searched_from_where_they_were_reached() {
         let branches = line["branches"].as_array().expect("a list");
         let digests: std::collections::BTreeSet<&str> =
             branches.iter().map(|b| b["digest"].as_str().expect("text")).collect();
-        assert_eq!(digests.len(), 3, "three branches are three runs: {line}");
+        assert_eq!(digests.len(), 3, "three branches should be three different runs: {line}");
         let typed = format!("swarm --seed {} --branch {}", line["seed"], {
             branches[1]["branch"].as_str().expect("text")
         });
         assert_eq!(program::run(&typed)["digest"], branches[1]["digest"], "{typed}");
     }
-    // Shards of such a sweep are put together like those of any other.
+    // Shards of a branching sweep merge like any other shards.
     let shards = [1, 2].map(|n| {
         let out = program::scratch(&format!("branches_shard{n}")).display().to_string();
         program::json(&format!("{line} --shard {n}/2 --out {out}"));
@@ -204,7 +215,7 @@ fn states_that_are_rare_are_searched_from_where_they_were_reached() {
     let merge = format!("merge {} --out {}", shards.join(" "), merged.display());
     let again = program::json(&merge);
     let lines = again.split_last().expect("a summary").1;
-    assert_eq!(lines, seeds, "the merged shards are the whole");
+    assert_eq!(lines, seeds, "the merged shards should equal the full sweep");
     let (code, err) = refused("sweep swarm --seeds 0..1 --branch-at snapshot_instaled");
     assert!(code == Some(64) && err.contains("`snapshot_installed`?"), "{code:?} {err}");
 }

@@ -1,10 +1,11 @@
-//! Broken input is refused with a message that helps: file, line and column, the key, and the nearest word or
-//! the allowed range where there is one; exit code 65 for a bad file, 74 for one that cannot be read, 64 for
-//! wrong usage; never a panic. All messages together are `golden/broken.txt`, so a change of wording is seen.
+//! Tests that invalid input is rejected with a helpful message: the file, line and column, the key,
+//! and the closest valid name or the allowed range if there is one. The exit code is 65 for an
+//! invalid file, 74 for an unreadable file and 64 for a usage error, and the program never panics.
+//! The messages are compared with `golden/broken.txt`, so changes of wording are visible.
 //!
-//! Then three hundred random mutations of a large scenario are read, and drawn from where they can be: they
-//! may be refused or accepted, but each refusal has a place and a text, and nothing panics. What a strange
-//! scenario that is accepted does when it runs is not tried here.
+//! A property test also loads 300 random mutations of a large scenario, and samples a plan from
+//! each valid one. A mutation may be accepted or rejected, but every error must have a location and
+//! a message, and nothing may panic. Accepted mutations are not run.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -54,7 +55,8 @@ eventually = ["leader_within(5s)"]
 symptoms = ["elections >= 1"]
 "#;
 
-/// What is done to the sound file; where the message must point; what it must say.
+/// An edit that makes the valid scenario invalid, and the location and phrases that the error must
+/// contain.
 struct Case {
     name: &'static str,
     old: &'static str,
@@ -127,7 +129,8 @@ const CASES: &[Case] = &[
     case("half_a_string", ("\"ssd_lan\"", "\"ssd_lan"), "2:19", &[]),
 ];
 
-/// Files that are no edit of the sound one: name, bytes, what the message must say.
+/// Returns invalid files that are not edits of the valid scenario, as (name, contents, expected
+/// phrase).
 fn monsters() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     let deep = format!("x = {}{}\n", "[".repeat(100_000), "]".repeat(100_000));
     let tables = format!("{SOUND}[{}x]\ny = 1\n", "a.".repeat(20_000));
@@ -142,7 +145,7 @@ fn monsters() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     ]
 }
 
-/// All messages, and everything that is wrong with them.
+/// Collects error messages for a golden file, and any problems found with them.
 #[derive(Default)]
 struct Sheet {
     text: String,
@@ -150,7 +153,8 @@ struct Sheet {
 }
 
 impl Sheet {
-    /// Runs the program, which must refuse with this code and say all of this.
+    /// Runs the program, and records a problem unless it exits with `code` and its error contains
+    /// all `phrases`.
     fn refused(&mut self, dir: &Path, name: &str, arguments: &[&str], code: i32, says: &[&str]) {
         let output = command(dir, arguments).output().expect("the program runs");
         let text = String::from_utf8(output.stderr).expect("UTF-8");
@@ -159,13 +163,13 @@ impl Sheet {
             wrong(format!("{} instead of {code}", output.status));
         }
         if !output.stdout.is_empty() {
-            wrong("printed a result".into());
+            wrong("unexpected output on stdout".into());
         }
         if text.contains("panicked") || text.is_empty() || text.len() > 4_000 {
-            wrong(format!("{} bytes that are no message", text.len()));
+            wrong(format!("stderr ({} bytes) is a panic, empty or too long", text.len()));
         }
         for word in says.iter().filter(|word| !text.contains(**word)) {
-            wrong(format!("does not say `{word}`"));
+            wrong(format!("the error lacks `{word}`"));
         }
         self.text += &format!("{name}, exit {code}\n{text}\n");
     }
@@ -185,7 +189,7 @@ fn errors_for_broken_files_are_golden() {
     let mut sheet = Sheet::default();
     for Case { name, old, new, place, says } in CASES {
         let file = format!("{name}.toml");
-        assert!(SOUND.contains(old), "{name}: `{old}` is not in the sound file");
+        assert!(SOUND.contains(old), "{name}: `{old}` is not in the valid scenario");
         fs::write(dir.join(&file), SOUND.replacen(old, new, 1)).unwrap();
         let place = format!("{file}:{place}: ");
         sheet.refused(&dir, name, &["run", &file], 65, &[&[place.as_str()], *says].concat());
@@ -287,7 +291,7 @@ fn library() -> &'static (&'static Registry, Library) {
     })
 }
 
-/// A small damage to a file. Places are shares of its length.
+/// A small change to a file. Positions are fractions of the file's length.
 #[derive(Clone, Debug)]
 enum Damage {
     Flip(Index, u8),
@@ -376,7 +380,7 @@ impl Damage {
     }
 }
 
-/// Reads a file as the program would. True if it is a scenario.
+/// Loads a file as the program would. Returns whether it is a valid scenario.
 fn read(path: &Path) -> bool {
     let (registry, library) = library();
     match library.load(path.to_str().expect("UTF-8"), &[]) {
@@ -417,6 +421,6 @@ proptest! {
         }
         fs::write(mutant(), bytes).unwrap();
         let sound = read(mutant());
-        prop_assert!(sound || !damages.is_empty(), "the original is refused");
+        prop_assert!(sound || !damages.is_empty(), "the unmodified scenario was rejected");
     }
 }

@@ -1,5 +1,5 @@
-//! The loads on brokers, end to end: what was sent is read back as it was sent, whatever the codec; content
-//! compresses as far as it can; a seed is one run; and a plan may leave batches out.
+//! End-to-end tests of the broker workloads. Records are read back unchanged with every codec,
+//! compressible content shrinks, runs are deterministic, and a plan can skip batches.
 
 use std::fs;
 
@@ -20,10 +20,10 @@ fn passes(line: &str) -> Value {
 }
 
 #[test]
-fn every_codec_brings_back_what_was_sent_in_fewer_bytes() {
+fn every_codec_round_trips_records_in_fewer_bytes() {
     let with = |codec: &str| passes(&format!("--seed 5 --set workload.1.compression={codec}"));
     let plain = with("none");
-    // Two thousand a second from one client, and what four threads of another come to.
+    // One client sends 2,000 records per second, and four threads of another client add to that.
     assert!(measure(&plain, "records_acked") > 7_000.0, "{plain}");
     for codec in ["gzip", "snappy", "lz4", "zstd"] {
         let packed = with(codec);
@@ -34,16 +34,16 @@ fn every_codec_brings_back_what_was_sent_in_fewer_bytes() {
 }
 
 #[test]
-fn a_seed_is_one_run_on_any_day() {
+fn broker_run_is_deterministic() {
     let verified = json(&format!("verify {FILE} --seed 3")).remove(0);
     assert_eq!(verified["same"], true, "{verified}");
     assert_eq!(verified["digest"], passes("--seed 3")["digest"]);
 }
 
 #[test]
-fn a_plan_may_leave_batches_out() {
+fn plan_can_skip_batches() {
     let plan = scratch("broker-loads").join("plan.toml");
-    // Nothing of the threads that wait, and the first batches of the producer.
+    // Skip all operations of the blocking threads, and the producer's first batches.
     let text = "[plan]\nscenario = \"broker_loads\"\nseed = 5\ntool = \"0.1.0\"\n\
                 \n[[skip]]\nclient = 0\nops = [\"0..100000000\"]\n\
                 \n[[skip]]\nclient = 1\nops = [\"0..199\"]\n";
@@ -55,8 +55,9 @@ fn a_plan_may_leave_batches_out() {
 }
 
 #[test]
-fn the_first_record_of_a_new_topic_is_taken_at_once() {
-    // Nothing is sent twice, so that one refusal is one record less than `min_acks`.
+fn first_record_of_a_new_topic_is_accepted_without_retry() {
+    // The producer does not retry, so a single rejection leaves the run one record short of
+    // `min_acks`.
     for hosts in [1, 5] {
         for seed in 0..6 {
             let line =

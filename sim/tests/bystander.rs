@@ -1,7 +1,8 @@
-//! A load for nodes that are their own load: one client that asks for nothing, so that the run lasts until
-//! its duration is over. What it records is what a run needs so as not to be vacuous.
+//! A workload for nodes that generate their own load. Its single client sends no requests, and
+//! keeps the run going for its full duration. It records one operation, so that the run is not
+//! vacuous.
 //!
-//! Left out: reading back; what such a node promises, its test's own checks judge.
+//! Not supported: reading data back. Each test verifies its node's guarantees with its own checks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use kernel::event::OpEnd;
 use kernel::registry::{NoParams, Word, workload};
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 
-/// The word `bystander`.
+/// Returns the registry entry of the `bystander` workload.
 pub fn word() -> Word<Arc<dyn Workload>> {
     workload("bystander", "Nothing.", |_: NoParams| Ok(Bystander))
 }

@@ -1,7 +1,11 @@
-//! Claims as a whole: they are sound (each row in one place and laid out, each fit named by both sides,
-//! siblings that differ only in what the report varies), they rest on what they say (each fitted
-//! constant, changed by 20 %, moves a row that was predicted), and `reproduce` tells them to people and
-//! machines and refuses what cannot be meant. All refusals together are `golden/broken_claims.txt`.
+//! Tests the claims (figures from published reports) of all scenarios together:
+//! - They are consistent. Each row is claimed once and appears in its report's layout, each fitted
+//!   row and its constant refer to each other, and sibling scenarios differ only in what the report
+//!   varies.
+//! - They depend on the fitted constants. Changing any such constant by 20% changes a predicted
+//!   row.
+//! - `reproduce` prints them as text and as JSON, and rejects invalid claims. The errors are
+//!   compared with `golden/broken_claims.txt`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +47,7 @@ fn texts(problems: &[kernel::doc::Problem]) -> String {
 }
 
 #[test]
-fn claims_are_sound_as_a_whole() {
+fn claims_are_consistent() {
     let all = all();
     let library = library();
     let problems = audit(&all, &library.document_names());
@@ -52,21 +56,31 @@ fn claims_are_sound_as_a_whole() {
         let (file, text) = library.document(&name).unwrap();
         let rows = all.iter().flat_map(|s| &s.claims.rows).filter(|row| row.report == name);
         let rows: Vec<&Row> = rows.collect();
-        assert!(!rows.is_empty(), "{name}: nothing is claimed of it");
+        assert!(!rows.is_empty(), "{name}: no scenario claims a row of this report");
         let layout = Layout::read(&file, &text, &rows);
         assert!(layout.is_ok(), "\n{}", texts(&layout.err().unwrap_or_default()));
     }
 }
 
-/// What a report put in is what is in force, unless the row says why not.
+/// A report's input values match the scenario's effective settings, unless the row has a note that
+/// explains why not.
 #[test]
-fn inputs_are_in_force() {
+fn report_inputs_match_effective_settings() {
     for scenario in all() {
         for row in &scenario.claims.rows {
             let Simulated::Setting(key) = &row.simulated else { continue };
-            let value = &scenario.effective.iter().find(|e| e.key == *key).expect("read").value;
+            let value = &scenario
+                .effective
+                .iter()
+                .find(|e| e.key == *key)
+                .expect("the setting exists")
+                .value;
             let told = same(&row.value, value) || !row.note.is_empty();
-            assert!(told, "{}: `{}` says {}, in force is {value}", row.place, row.row, row.value);
+            assert!(
+                told,
+                "{}: `{}` claims {}, but the effective value is {value}",
+                row.place, row.row, row.value
+            );
         }
     }
 }
@@ -80,21 +94,22 @@ fn siblings_may_differ_only_in_what_the_report_varies() {
     let before = pairs[0].differences.len();
     let reports = library().document_names();
     let at = all.iter().position(|s| s.name == name).unwrap();
-    // One that is `like` the other says itself where it differs; this one does not.
+    // A scenario that inherits through `like` already lists its differences, so clear `like`.
     let sets = [("cluster.hosts", "7"), ("like", "")];
     all[at] = load(&name, &sets.map(|(key, value)| (key.to_string(), value.to_string())));
     let problems = texts(&audit(&all, &reports));
     assert!(problems.contains(&format!("`cluster.hosts` is 3 here and 7 in its sibling `{name}`")));
     let after = siblings(&all).into_iter().find(|p| p.other.name == name).unwrap();
     assert_eq!(after.differences.len(), before + 1);
-    // A title is no difference.
+    // Titles may differ.
     all[at] = load(&name, &[("title".to_string(), "Another".to_string())]);
     assert!(audit(&all, &reports).is_empty());
 }
 
-/// What predicted rows come to under seed 0: a measure, or the last of several over the first.
+/// Returns the value of each predicted row with seed 0. For a row with several metrics, this is the
+/// last divided by the first.
 fn predictions(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
-    let outcome = run(scenario, registry(), &Options::seed(0)).expect("it runs");
+    let outcome = run(scenario, registry(), &Options::seed(0)).expect("the scenario runs");
     let of = |name: &str| outcome.measure(name).map(kernel::check::Measure::number);
     let number = |row: &Row| match &row.simulated {
         Simulated::Measure(name, _) => of(name),
@@ -108,11 +123,11 @@ fn predictions(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
     rows.filter_map(|row| Some((row.row.clone(), number(row)?))).collect()
 }
 
-/// Constants that weigh on fitted rows alone: a transaction of the table takes half a millisecond, which
-/// nobody feels but writes of 10 KB, and their rate is what it was fitted to.
+/// Constants that affect only fitted rows. A table transaction takes half a millisecond, which
+/// matters only for 10 KB writes, and the constant was fitted to their throughput.
 const NOT_FORETELLING: [&str; 1] = ["cost.table_write.base"];
 
-/// Where to look first for the effect of a constant. This only shortens the search.
+/// For each constant, the scenario most likely to show its effect. This only shortens the search.
 const TRY_FIRST: [(&str, &str); 5] = [
     ("cost.interpreter.base", "index_lock_never_holds_log"),
     ("cost.snapshot_serialize.per_mb", "snapshots_cost_all_data"),
@@ -121,17 +136,18 @@ const TRY_FIRST: [(&str, &str); 5] = [
     ("memory_baseline", "idle_heap_stays_grown"),
 ];
 
-/// A load of which CI affords a single seed takes half a minute; a tenth of its rows tells as much.
+/// Returns overrides that shorten a workload for which CI runs only one seed. The full workload
+/// takes half a minute, and a tenth of its rows is enough here.
 fn fewer_rows(scenario: &Scenario) -> Vec<(String, String)> {
     let few = |key: &str| key == "workload.0.rows" && scenario.ci.seeds == 1;
     let rows = scenario.effective.iter().filter(|e| few(&e.key));
     rows.map(|e| (e.key.clone(), "100000".to_string())).collect()
 }
 
-/// A fit that no prediction rests on would be a figure put in for a figure that comes out. Scenarios of
-/// which CI sweeps many seeds are tried first, for they are quick.
+/// A fitted constant that affects no prediction would only reproduce the figure that it was fitted
+/// to. Scenarios with many CI seeds are fast, so they are tried first.
 #[test]
-fn every_fitted_constant_moves_a_prediction() {
+fn every_fitted_constant_affects_a_prediction() {
     let mut all = all();
     all.retain(|s| !s.claims.rows.is_empty());
     let mut constants = BTreeSet::new();
@@ -145,7 +161,7 @@ fn every_fitted_constant_moves_a_prediction() {
     let mut before = BTreeMap::new();
     for known in NOT_FORETELLING {
         let there = constants.iter().any(|(_, constant)| constant == known);
-        assert!(there, "{known} is no fitted constant any more");
+        assert!(there, "{known} is no longer a fitted constant");
     }
     constants.retain(|(_, constant)| !NOT_FORETELLING.contains(&constant.as_str()));
     for (profile, constant) in constants {
@@ -166,21 +182,21 @@ fn every_fitted_constant_moves_a_prediction() {
                 .iter()
                 .any(|(row, b)| after.get(row).is_some_and(|a| (a / b - 1.0).abs() > 0.005))
         });
-        assert!(moved, "{constant} of {profile}: 20 % more, and no predicted row moves");
+        assert!(moved, "{constant} of {profile}: a 20% increase changes no predicted row");
     }
 }
 
 const CLAIMED: &str = "sim/tests/claimed.toml";
 
 #[test]
-fn a_small_scoreboard_is_golden() {
+fn small_claims_report_is_golden() {
     let output = wavetank(&["reproduce", CLAIMED, "--jobs", "1"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     golden("claimed.txt", &String::from_utf8_lossy(&output.stdout));
 }
 
 #[test]
-fn machines_get_every_row_with_all_its_keys() {
+fn json_output_has_every_row_with_all_keys() {
     let said = json(&format!("reproduce {CLAIMED} --seeds 0..3")).remove(0);
     let rows = said["rows"].as_array().unwrap();
     let keys = [
@@ -253,7 +269,7 @@ fn errors_for_broken_claims_are_golden() {
     let mut sheet = String::new();
     let mut wrong = Vec::new();
     for (name, (old, new), says) in cases {
-        assert!(sound.contains(old), "{name}: `{old}` is not in the sound file");
+        assert!(sound.contains(old), "{name}: `{old}` is not in the valid scenario");
         let path = dir.join(format!("{name}.toml"));
         let text = sound.replacen(old, new, 1).replace("claimed.", &format!("{name}."));
         fs::write(&path, text).unwrap();
@@ -273,7 +289,7 @@ fn errors_for_broken_claims_are_golden() {
 }
 
 #[test]
-fn slips_of_the_pen_are_wrong_usage() {
+fn invalid_reproduce_arguments_are_usage_errors() {
     for (line, says) in [
         ("reproduce confman_insight", "did you mean `confman_insights`?"),
         ("reproduce swarm", "no scenario claims a row of `swarm`"),

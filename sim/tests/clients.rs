@@ -1,5 +1,6 @@
-//! Verdicts on programs and their clients: a pass has checked something, a failure is a bug in the server,
-//! and a mistake in the test is named as one. Most clients here are scripts that report a fixed history.
+//! Tests verdicts on unmodified programs and their clients. A pass must have checked something, a
+//! failure must be a bug in the server, and a mistake in the test must be reported as such. Most
+//! clients here are scripts that print a fixed history.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -17,7 +18,8 @@ const PYTHON: &str = "/usr/bin/python3";
 /// A directory in which a test writes its files and runs the program.
 struct Lab(PathBuf);
 
-/// What a command printed to stdout and stderr, with white space collapsed, and its exit code.
+/// A command's exit code, and its stdout and stderr, both verbatim (`raw`) and with whitespace
+/// collapsed (`text`).
 struct Said {
     code: i32,
     raw: String,
@@ -45,7 +47,8 @@ impl Lab {
         self
     }
 
-    /// Writes `client.sh`, which prints these lines in each phase, each with a write of its own.
+    /// Writes `client.sh`, which prints `load` in the load phase and `after` afterwards, with one
+    /// `write` per line.
     fn client(&self, load: &[&str], after: &[&str]) -> &Lab {
         let echo = |lines: &[&str]| -> String {
             let quoted = lines.iter().map(|line| line.replace('\'', r"'\''"));
@@ -67,7 +70,7 @@ impl Lab {
         self.file("test.toml", &text)
     }
 
-    /// Runs a command line whose words are separated by spaces.
+    /// Runs `wavetank` with the space-separated arguments in `line`.
     fn run(&self, line: &str) -> Said {
         let words: Vec<&str> = line.split(' ').collect();
         let output =
@@ -91,7 +94,7 @@ fn event(kind: &str, process: u64, f: &str, value: &str) -> String {
     format!(r#"{{"type": "{kind}", "process": {process}, "f": "{f}", "value": {value}}}"#)
 }
 
-/// Operations that run one after another: (f, argument, result).
+/// Returns the events of sequential operations, each given as (f, argument, result).
 fn sequence(operations: &[(&str, &str, &str)]) -> Vec<String> {
     let both = |(f, input, output): &(&str, &str, &str)| {
         [event("invoke", 0, f, input), event("ok", 0, f, output)]
@@ -104,7 +107,7 @@ fn lines(lines: &[String]) -> Vec<&str> {
 }
 
 #[test]
-fn a_pass_says_what_it_checked() {
+fn pass_reports_what_was_checked() {
     let lab = Lab::new("pass");
     lab.client(&[WRITE, READ], &[READ])
         .scenario(IDLE, "[check]\nalways = ['acked_durable', 'linearizable']");
@@ -118,7 +121,7 @@ fn a_pass_says_what_it_checked() {
 }
 
 #[test]
-fn no_mistake_in_a_client_passes() {
+fn client_mistakes_never_pass() {
     let lab = Lab::new("mistakes");
     lab.scenario(IDLE, DURABLE);
     let invoke = event("invoke", 0, "write", "1");
@@ -143,7 +146,7 @@ fn no_mistake_in_a_client_passes() {
 }
 
 #[test]
-fn a_stale_read_fails_by_default_and_is_shown_in_the_clients_terms() {
+fn stale_read_fails_by_default_and_is_shown_with_client_values() {
     let lab = Lab::new("stale");
     let history = sequence(&[
         ("write", r#""old""#, "null"),
@@ -183,7 +186,7 @@ fn transactions_are_checked_at_the_chosen_level() {
 }
 
 #[test]
-fn a_set_loses_an_element() {
+fn lost_set_element_is_detected() {
     let lab = Lab::new("set");
     let adds = sequence(&[("add", "1", "1"), ("add", "2", "2")]);
     lab.scenario(IDLE, DURABLE);
@@ -194,7 +197,7 @@ fn a_set_loses_an_element() {
 }
 
 #[test]
-fn a_users_text_stays_text() {
+fn user_text_is_escaped_in_the_output() {
     let lab = Lab::new("text");
     let key = r#""key": "a\n::error::x\u001b[2J""#;
     let write = format!(r#"{{"f": "write", {key}, "in": 1}}"#);
@@ -208,7 +211,7 @@ fn a_users_text_stays_text() {
 }
 
 #[test]
-fn a_servers_exit_is_a_failure_unless_it_was_asked_to_stop() {
+fn server_exit_is_a_failure_unless_a_stop_was_requested() {
     let lab = Lab::new("exits");
     lab.file("client.sh", "#!/bin/sh\nsleep 2\n");
     let stop = "[[fault]]\nkind = 'stop'\nwhen = '500ms'\nlasts = '100ms'\n";
@@ -226,7 +229,7 @@ fn a_servers_exit_is_a_failure_unless_it_was_asked_to_stop() {
 }
 
 #[test]
-fn a_server_that_a_fault_keeps_from_starting_is_a_finding() {
+fn server_that_cannot_restart_after_a_fault_fails() {
     let lab = Lab::new("first_startup");
     lab.file("client.sh", "#!/bin/sh\nsleep 1\n");
     let server = "sh -c 'test -e lock && exit 1; touch lock; sleep 1000'";
@@ -235,13 +238,13 @@ fn a_server_that_a_fault_keeps_from_starting_is_a_finding() {
 }
 
 #[test]
-fn a_server_that_a_fault_hangs_before_the_first_write_is_a_finding() {
+fn server_that_hangs_after_a_fault_before_the_first_write_fails() {
     if !tool_works(&[PYTHON, "--version"]) {
         return;
     }
     let lab = Lab::new("hangs");
     lab.file("store.py", STORE);
-    // Without `sync`, the final power loss could remove the lock and so cure the hang.
+    // Without `sync`, the final power loss could remove the lock file, which would end the hang.
     let server =
         "sh -c 'test -e lock && sleep 1000; touch lock; sync; exec store.py 0.0.0.0 fsync'";
     let text = format!(
@@ -253,7 +256,7 @@ fn a_server_that_a_fault_hangs_before_the_first_write_is_a_finding() {
 }
 
 #[test]
-fn a_load_that_breaks_down_without_a_fault_is_no_pass() {
+fn workload_that_breaks_without_a_fault_does_not_pass() {
     let lab = Lab::new("breaks_down");
     lab.scenario(IDLE, DURABLE);
     let open = event("invoke", 0, "read", "null");
@@ -271,7 +274,7 @@ fn a_load_that_breaks_down_without_a_fault_is_no_pass() {
 }
 
 #[test]
-fn a_known_mistake_still_fails_a_sweep() {
+fn known_client_mistake_still_fails_a_sweep() {
     let lab = Lab::new("known");
     lab.client(&["{'f': 'write'}"], &[]).scenario(IDLE, DURABLE);
     lab.run("sweep test.toml --seeds 0..2 --known known.jsonl --remember").expect(6, &[]);
@@ -280,7 +283,7 @@ fn a_known_mistake_still_fails_a_sweep() {
 }
 
 #[test]
-fn the_time_for_reading_back_is_not_capped() {
+fn read_back_time_is_not_capped() {
     let lab = Lab::new("within");
     let script = "#!/bin/sh\n[ $WAVETANK_PHASE = load ] || [ $(date +%s) -gt 1767225630 ] || \
                   { sleep 5; exit 1; }\n";
@@ -291,7 +294,7 @@ fn the_time_for_reading_back_is_not_capped() {
 }
 
 #[test]
-fn a_fault_that_is_aimed_at_no_leader_tests_nothing() {
+fn leader_fault_without_a_leader_is_vacuous() {
     let lab = Lab::new("leader");
     let fault = "[[fault]]\nkind = 'crash'\non = 'leader'\nwhen = '1ms'\nlasts = '1ms'\n";
     lab.client(&[WRITE, READ], &[]).scenario(IDLE, fault);
@@ -323,7 +326,7 @@ http.server.ThreadingHTTPServer((sys.argv[1], 8080), Store).serve_forever()
 "#;
 
 #[test]
-fn a_store_without_fsync_fails_whatever_the_duration() {
+fn store_without_fsync_fails_at_any_duration() {
     if !tool_works(&[PYTHON, "--version"]) {
         return;
     }
@@ -341,7 +344,7 @@ fn a_store_without_fsync_fails_whatever_the_duration() {
 }
 
 #[test]
-fn a_wrong_setup_is_named_and_stops_the_storm() {
+fn misconfiguration_is_reported_and_stops_the_storm() {
     if !tool_works(&[PYTHON, "--version"]) {
         return;
     }
@@ -373,14 +376,14 @@ fn a_wrong_setup_is_named_and_stops_the_storm() {
 }
 
 #[test]
-fn a_workers_memory_limit_is_not_the_programs() {
+fn worker_memory_limit_does_not_apply_to_the_program() {
     let lab = Lab::new("memory");
     lab.file("client.sh", "#!/bin/sh\ndd if=/dev/null bs=1G\n").scenario(IDLE, "");
     lab.run("sweep test.toml --seeds 0..1 --memory 512MiB").expect(0, &["1 command exited with 0"]);
 }
 
 #[test]
-fn a_storm_is_a_sweep() {
+fn storm_supports_sweep_options() {
     let lab = Lab::new("sweep");
     lab.client(&[WRITE], &[r#"{"f": "read", "key": "a"}"#]);
     let storm = "storm --client ./client.sh --seeds 0..4 --duration 300ms --jobs 2 --set settle=5s";
@@ -401,7 +404,7 @@ fn a_storm_is_a_sweep() {
 }
 
 #[test]
-fn the_clients_of_the_manual_tell_a_durable_redis_from_a_forgetful_one() {
+fn clients_in_the_manual_detect_redis_without_persistence() {
     if !tool_works(&["redis-server", "--version"]) || !tool_works(&[PYTHON, "--version"]) {
         return;
     }

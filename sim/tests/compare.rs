@@ -1,6 +1,6 @@
-//! `compare` with real processes. How close the two sides come depends on the machine and is not asserted:
-//! only what no machine can change. A change that is made is felt on both sides, leaders are killed on both,
-//! and nothing stays behind.
+//! Tests `compare` with real processes. How closely the real and simulated sides agree depends on
+//! the machine, so only machine-independent properties are asserted: each change affects both
+//! sides, leaders are killed on both, and nothing is left behind.
 
 use rustix::process::Signal;
 
@@ -8,7 +8,7 @@ use crate::probe::{at_work, ended_by, is_empty};
 use crate::program::{json, scratch};
 
 #[test]
-fn both_sides_meet_the_same_kills_and_changes() {
+fn both_sides_get_the_same_kills_and_changes() {
     let dir = scratch("compare");
     // Without this, `compare` falls back to loopback where it cannot create network namespaces.
     let links = std::env::var_os("CI_REQUIRE_TOOLS").map_or("", |_| "--links namespaces");
@@ -20,19 +20,20 @@ fn both_sides_meet_the_same_kills_and_changes() {
         let run = |at: usize, name: &str, run: usize| {
             all["compared"][at]["figures"][name][side][run].as_f64().unwrap()
         };
-        // One sync; there and back to the leader, and to a follower.
+        // The lower bounds are one fsync, and a round trip to the leader plus one to a follower.
         assert!(run(1, "write_p50", 0) > 8.0 && run(2, "write_p50", 0) > 80.0, "{side}: {all}");
-        // Nobody stands before a time-out less a heartbeat, after one of three kills at least.
+        // After at least one of the three kills, no election starts before the election timeout
+        // minus one heartbeat.
         assert!(run(0, "elections", 1) >= 2.0 && run(0, "no_leader", 1) > 25.0, "{side}: {all}");
         assert!((10.0..500.0).contains(&run(0, "log_bytes", 1)), "{side}: {all}");
-        // Clients keep their pace, and are never ahead of it.
+        // Clients keep to their request rate and never exceed it.
         let rate = all["compared"][0]["rate"][side].as_f64().unwrap();
         assert!((4.0..50.0).contains(&rate), "{side}: {all}");
     }
 }
 
 #[test]
-fn a_signal_leaves_no_member_and_no_file() {
+fn sigterm_leaves_no_processes_or_files() {
     let dir = scratch("compare-signal");
     let compare = at_work(
         &["compare", "--profile", "ssd_lan", "--links", "loopback", "--for", "etcd"],

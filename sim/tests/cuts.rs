@@ -1,19 +1,19 @@
-//! What a cut costs beyond its own length. The simulated links try again as Linux does, ever less
-//! often, so nodes that leave it to them learn of a heal when half as much time again has passed.
-//! The store's members do not, nor do brokers that follow, nor a grid's nodes; and members do not give
-//! up connections on which only little happens, or slowly.
+//! Tests how long recovery takes after a partition heals. Simulated links retransmit with
+//! exponential backoff, as Linux does, so a node that relies on TCP notices the heal only after
+//! about half the partition's length again. Store members, follower brokers and grid nodes must
+//! notice sooner. Store members must also keep connections that are merely idle or slow.
 
 use std::fs;
 
 use crate::program::{run, scratch, wavetank};
 
-/// How long the cut of `long_cut.toml` lasts.
+/// The duration of the partition in `long_cut.toml`.
 const CUT_MS: f64 = 60_000.0;
-/// The upper election timeout there, and how long a dial may take.
+/// The maximum election timeout in `long_cut.toml`, and (below) the connect timeout.
 const UPPER_MS: f64 = 300.0;
 const DIAL_MS: f64 = 200.0;
 
-/// How many milliseconds after the heal the write was acknowledged that had waited for it.
+/// Returns the milliseconds from the heal until the blocked write is acknowledged.
 fn late(seed: u64, sets: &str) -> f64 {
     let told = run(&format!("sim/tests/long_cut.toml --seed {seed}{sets}"));
     assert_eq!(told["verdict"], "pass", "{told}");
@@ -21,16 +21,17 @@ fn late(seed: u64, sets: &str) -> f64 {
 }
 
 #[test]
-fn a_long_cut_is_over_when_it_heals() {
+fn store_recovers_promptly_after_a_long_partition() {
     for seed in 0..10 {
         let late = late(seed, "");
         assert!(late <= 2.0 * UPPER_MS + DIAL_MS, "seed {seed}: {late} ms");
     }
 }
 
-/// Attempts after 51 s and then after 102 s: Linux's 200 ms, doubled each time.
+/// Linux starts at 200 ms and doubles the interval, so it retransmits after 51 s and then after 102
+/// s.
 #[test]
-fn left_to_the_kernel_it_lasts_much_longer() {
+fn recovery_by_tcp_retransmission_takes_much_longer() {
     let sets = " --set cluster.config.link_timeout=1h --set profile.link_give_up.value=16min";
     for seed in 0..3 {
         let late = late(seed, sets);
@@ -38,12 +39,13 @@ fn left_to_the_kernel_it_lasts_much_longer() {
     }
 }
 
-/// A follower's request was confirmed before the cut, and the answer to it is lost. Left to its
-/// leader's kernel, the write would wait for almost four seconds more.
+/// TCP acknowledged a follower's request before the partition, but the response is lost. If the
+/// follower waited for the leader's kernel to retransmit, the write would take almost four seconds
+/// longer.
 #[test]
-fn a_follower_notices_that_its_answer_was_swallowed() {
+fn follower_detects_a_lost_fetch_response() {
     const CUT_MS: f64 = 6_500.0;
-    // The pause before a dial and the dial: each twice as long as a fetch waits for records.
+    // The reconnect backoff plus the connect timeout, each twice the maximum wait of a fetch.
     const DIALS_MS: f64 = 2.0 * 2.0 * 500.0;
     for seed in 0..4 {
         let told = run(&format!("sim/tests/cut_replica.toml --seed {seed}"));
@@ -53,21 +55,22 @@ fn a_follower_notices_that_its_answer_was_swallowed() {
     }
 }
 
-/// What was sent before the cut is given up after 15 s. Left to the kernel of who sent it, a load would
-/// wait for some 40 s more.
+/// A node gives up after 15 s on data that it sent before the partition. If it waited for its
+/// kernel to retransmit, loading would take about 40 s longer.
 #[test]
-fn a_load_goes_on_when_a_node_of_a_grid_is_back() {
+fn grid_workload_resumes_when_a_node_is_reachable_again() {
     let load = |sets: &str| {
         let told = run(&format!("sim/tests/cut_grid.toml --seed 1{sets}"));
         assert_eq!(told["verdict"], "pass", "{told}");
-        told["measures"]["load_time"].as_f64().expect("a load")
+        told["measures"]["load_time"].as_f64().expect("the `load_time` metric")
     };
     let cut = load("");
     let calm = load(" --set fault.0.chance=0%");
     assert!(cut > CUT_MS && cut < CUT_MS + calm, "{cut} and {calm} ms");
 }
 
-/// Connections between members that were lost in a run of 40 s with this fault and these writes.
+/// Returns the number of connections between members that are lost in a 40 s run with `writes` and
+/// `fault`.
 fn lost(name: &str, writes: &str, fault: &str) -> usize {
     let text = format!(
         "title = \"{name}\"\nprofile = \"ssd_lan\"\nduration = \"40s\"\nsettle = \"20s\"\n\
@@ -98,6 +101,7 @@ fn quiet_slow_and_paused_members_keep_their_connections() {
         lost("slow", many, &fault("\"link_slow\"\nadds = \"1s\"\nbandwidth = \"1MB/s\"")),
         0
     );
-    // Its window fills, once; then its leader sends it little more than heartbeats.
+    // The paused member's window fills once. After that, the leader sends it little more than
+    // heartbeats.
     assert!(lost("paused", many, &fault("\"pause\"")) <= 1);
 }

@@ -1,12 +1,13 @@
-//! Elections against what is known of them from elsewhere: the chance of a split vote in closed form,
-//! AvailSim's figures, those of the Raft paper's figure 16 whose ranges are wide. What depends on single
-//! milliseconds of an operating system's timers is left out. All through the real driver.
+//! Compares simulated elections with published results: the closed-form probability of a split
+//! vote, AvailSim's figures, and the wide timeout ranges in figure 16 of the Raft paper. Results
+//! that depend on millisecond details of an operating system's timers are not compared. All tests
+//! use the real Raft driver.
 //!
 //! Sources: Ongaro's dissertation, sections 9.2 to 9.5; the Raft paper, section 9.3.
 
 use crate::program::{json, scratch, wavetank};
 
-/// A measure of every seed of a sweep, in order of the seeds.
+/// Runs a sweep and returns the value of `metric` for each seed, in seed order.
 fn sweep(scenario: &str, seeds: u64, sets: &[&str], measure: &str) -> Vec<f64> {
     let name = sets.iter().flat_map(|set| set.split('=').next_back()).collect::<Vec<_>>().join("-");
     let out = scratch(&format!("elections-{scenario}-{name}-{measure}"));
@@ -16,7 +17,7 @@ fn sweep(scenario: &str, seeds: u64, sets: &[&str], measure: &str) -> Vec<f64> {
     let mut lines = json(&line);
     let summary = lines.pop().expect("a summary");
     assert_eq!(summary["summary"]["failed"], 0, "{summary}");
-    lines.iter().map(|l| l["measures"][measure].as_f64().expect("somebody was elected")).collect()
+    lines.iter().map(|l| l["measures"][measure].as_f64().expect("a leader was elected")).collect()
 }
 
 fn quantile(sorted: &[f64], share: f64) -> f64 {
@@ -29,11 +30,16 @@ fn mean(all: &[f64]) -> f64 {
 
 fn near(what: &str, ours: f64, published: f64, tolerance: f64) {
     let off = (ours / published - 1.0).abs();
-    assert!(off <= tolerance, "{what}: {ours:.1}, published {published}, {:.1} % off", off * 100.0);
+    assert!(
+        off <= tolerance,
+        "{what}: simulated {ours:.1}, published {published}, {:.1}% off",
+        off * 100.0
+    );
 }
 
-/// The chance that a term is split among `s` live servers of `n` whose timeouts lie evenly in a range, if
-/// a message takes the share `l` of that range: that too many time out within `l` of the first.
+/// Returns the probability of a split vote among `s` live servers out of `n`, with uniformly
+/// distributed timeouts. `l` is the message latency as a fraction of the timeout range. A vote
+/// splits if too many servers time out within `l` of the first.
 fn split(n: u64, s: u64, l: f64) -> f64 {
     let choose = |k: u64| (1..=k).map(|i| (s - k + i) as f64 / i as f64).product::<f64>();
     let most = s - n / 2;
@@ -41,7 +47,7 @@ fn split(n: u64, s: u64, l: f64) -> f64 {
 }
 
 #[test]
-fn the_closed_form_is_the_dissertations() {
+fn closed_form_matches_the_dissertation() {
     for (n, s, l, percent) in [
         (5, 4, 0.01, 0.06),
         (5, 4, 0.1, 5.2),
@@ -56,10 +62,10 @@ fn the_closed_form_is_the_dissertations() {
     }
 }
 
-/// Timeouts of 1 to 2 s, ticks of 1 ms at random phases, a message takes always as long. A first term
-/// that nobody won was split.
+/// Uses timeouts of 1 to 2 s, 1 ms ticks with random phases, and a constant message latency. A
+/// first term without a winner counts as a split vote.
 #[test]
-fn terms_split_as_often_as_the_closed_form_says() {
+fn split_vote_rate_matches_the_closed_form() {
     for (latency, l) in [("10ms", 0.01), ("100ms", 0.1), ("200ms", 0.2)] {
         let latency = format!("profile.link_latency.value={latency}..{latency}");
         let sets =
@@ -75,7 +81,7 @@ fn terms_split_as_often_as_the_closed_form_says() {
 }
 
 #[test]
-fn one_failed_of_five_with_equal_logs_is_availsims() {
+fn four_of_five_servers_with_equal_logs_match_availsim() {
     let mut all = sweep("cold_start_elects", 1500, &[], "election_won");
     near("mean", mean(&all), 469.0, 0.03);
     all.sort_by(f64::total_cmp);
@@ -85,7 +91,7 @@ fn one_failed_of_five_with_equal_logs_is_availsims() {
 }
 
 #[test]
-fn wide_ranges_are_those_of_figure_16() {
+fn wide_timeout_ranges_match_figure_16() {
     for (range, published) in
         [("100ms..200ms", [85.0, 120.0, 166.0]), ("150ms..300ms", [125.0, 171.0, 244.0])]
     {
@@ -98,9 +104,10 @@ fn wide_ranges_are_those_of_figure_16() {
     }
 }
 
-/// A candidate that cannot win holds up the others with the library's timers, and less with the paper's.
+/// A candidate that cannot win delays the others more with the Raft library's timer rule than with
+/// the paper's.
 #[test]
-fn a_refused_request_costs_less_where_it_restarts_no_timer() {
+fn rejected_vote_request_costs_less_if_it_does_not_reset_the_timer() {
     let won = |restarts: &str| {
         let restarts = format!("cluster.config.timer_restarts={restarts}");
         let sets = ["cluster.config.logs=different", restarts.as_str()];
@@ -111,8 +118,8 @@ fn a_refused_request_costs_less_where_it_restarts_no_timer() {
     assert!(library > paper * 1.1, "{library} and {paper}");
 }
 
-/// When the last candidate asked the first other node, when its own vote counted, and when it led, in
-/// microseconds.
+/// Returns three times of the last election, in microseconds: when the first vote request reached
+/// another node, when the candidate's own vote counted, and when it became leader.
 fn last_election(seed: u64, request: &str) -> [u64; 3] {
     let line = format!(
         "run leader_crash_elects --seed {seed} --trace full --no-cure --set \
@@ -137,9 +144,14 @@ fn last_election(seed: u64, request: &str) -> [u64; 3] {
                 && what.iter().all(|word| rest.next() == Some(word))
                 && w.windows(2).any(|p| p[0] == "term" && p[1].trim_end_matches(',') == term)
         };
-        lines.iter().find(|(_, words)| is(words)).map(|(at, _)| *at).expect("it happened")
+        lines
+            .iter()
+            .find(|(_, words)| is(words))
+            .map(|(at, _)| *at)
+            .expect("the event is in the trace")
     };
-    let led = lines.iter().rfind(|(_, w)| w.get(1) == Some(&"leader")).expect("somebody led");
+    let led =
+        lines.iter().rfind(|(_, w)| w.get(1) == Some(&"leader")).expect("a leader was elected");
     let host = led.1[0];
     let term = led.1.windows(2).find(|p| p[0] == "term").expect("a term")[1];
     let term = term.trim_end_matches(',');
@@ -147,7 +159,7 @@ fn last_election(seed: u64, request: &str) -> [u64; 3] {
 }
 
 #[test]
-fn a_candidate_may_ask_before_its_vote_is_durable_and_leads_only_after() {
+fn candidate_may_request_votes_before_its_own_is_durable_but_leads_only_after() {
     for seed in 0..8 {
         let [asked, voted, led] = last_election(seed, "at_once");
         assert!(asked < voted && voted <= led, "seed {seed}: {asked} {voted} {led}");

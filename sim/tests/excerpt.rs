@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 const ELISION: &str = "...";
-/// How many lines a piece may gain or lose when it is renewed.
+/// How many lines a piece may gain or lose when it is regenerated.
 const LENGTH_SLACK: usize = 2;
-/// What each such line costs in similarity, so that a piece keeps its length where it can.
+/// The similarity penalty per line gained or lost, so that a piece keeps its length if possible.
 const LENGTH_PENALTY: f64 = 0.08;
-/// Below this similarity the output no longer has what the piece was chosen to show.
+/// Below this similarity, the output no longer contains the lines that the piece was chosen to
+/// show.
 const MIN_SIMILARITY: f64 = 0.4;
 
 fn lines(text: &str) -> Vec<&str> {
@@ -30,14 +31,15 @@ pub fn check(shown: &str, printed: &str) -> Result<(), String> {
     if shown.last() == Some(&ELISION) || rest.is_empty() {
         return Ok(());
     }
-    Err(format!("also prints:\n{}", rest.join("\n")))
+    Err(format!("the command also prints:\n{}", rest.join("\n")))
 }
 
 fn missing(piece: &[&str], printed: &[&str]) -> String {
     format!("shown:\n{}\nprinted:\n{}", piece.join("\n"), printed.join("\n"))
 }
 
-/// An excerpt of `printed` with the same elisions as `shown`, made of the most similar lines.
+/// Returns an excerpt of `printed` with the same elisions as `shown`, made of the most similar
+/// lines.
 pub fn renew(shown: &str, printed: &str) -> Result<String, String> {
     let shown = lines(shown);
     let printed = lines(printed);
@@ -84,15 +86,16 @@ pub fn renew(shown: &str, printed: &str) -> Result<String, String> {
     Ok(renewed.join("\n") + "\n")
 }
 
-/// All ranges of about `length` lines among `total` lines.
+/// Returns all ranges of about `length` lines among `total` lines.
 fn windows(length: usize, total: usize) -> impl Iterator<Item = Range<usize>> {
     let lengths = length.saturating_sub(LENGTH_SLACK).max(1)..=length + LENGTH_SLACK;
     let all = lengths.flat_map(move |length| (0..total).map(move |start| start..start + length));
     all.filter(move |window| window.end <= total)
 }
 
-/// How often each word occurs. A word counts once as it is and twice without its digits, because times and
-/// host numbers change with the seed. Single characters, such as the cells of a timeline, are ignored.
+/// Counts the occurrences of each word. A word counts once verbatim and twice without its digits,
+/// because times and host numbers change with the seed. Single characters, such as the cells of a
+/// timeline, are ignored.
 fn features(lines: &[&str]) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     let words = lines.iter().flat_map(|line| line.split_whitespace());
@@ -112,7 +115,7 @@ fn similarity(a: &BTreeMap<String, usize>, b: &BTreeMap<String, usize>) -> f64 {
 }
 
 #[test]
-fn a_renewed_excerpt_keeps_its_elisions() {
+fn regenerated_excerpt_keeps_its_elisions() {
     let shown = "seed 1 FAIL\n...\n1.5 n1 power lost\n...\nacks 27\n";
     let printed = "seed 9 FAIL\n0.1 n1 boots\n2.25 n3 power lost\n3.0 n3 boots\nacks 140\n";
     assert!(check(shown, printed).is_err());
@@ -122,6 +125,6 @@ fn a_renewed_excerpt_keeps_its_elisions() {
 }
 
 #[test]
-fn a_piece_that_is_gone_is_not_renewed() {
+fn piece_missing_from_the_output_is_an_error() {
     assert!(renew("...\nviolated: two leaders\n...\n", "seed 9 PASS\n2 checks held\n").is_err());
 }

@@ -1,7 +1,8 @@
-//! `explain` knows every key that our scenarios use, be it of a node, a load, a fault or a table. That
-//! verdicts and headings are explained the program sees to itself: `sim/report/src/glossary.rs`.
+//! Tests that `explain` covers every key used in the built-in scenarios, whether it belongs to a
+//! node, a workload, a fault or a table. `sim/report/src/glossary.rs` ensures that verdicts and
+//! headings are explained.
 //!
-//! Left out: whether a sentence helps. Whoever reads it finds out.
+//! Not tested: whether an explanation is helpful.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +12,7 @@ use kernel::doc::Doc;
 use crate::program::{root, wavetank};
 
 #[test]
-fn every_key_of_our_scenarios_is_explained() {
+fn every_key_of_the_built_in_scenarios_is_explained() {
     let mut keys = BTreeSet::new();
     let all = crate::tidy::files("toml").into_iter();
     for path in all.filter(|path| path.starts_with(root().join("sim/scenarios"))) {
@@ -23,5 +24,5 @@ fn every_key_of_our_scenarios_is_explained() {
     assert!(keys.len() > 50, "{keys:?}");
     let unknown = |key: &&String| !wavetank(&["explain", key.as_str()]).status.success();
     let unknown: Vec<&String> = keys.iter().filter(unknown).collect();
-    assert!(unknown.is_empty(), "nobody explains {unknown:?}");
+    assert!(unknown.is_empty(), "`explain` has no entry for {unknown:?}");
 }

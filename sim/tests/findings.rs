@@ -1,5 +1,6 @@
-//! What a sweep leaves for a CI job, by the built program: files, GitHub's commands, known failures, seeds to
-//! run again, lost shards, coverage. `.ci/shards` has other programs read the same.
+//! Tests a sweep's output for CI jobs: report files, GitHub workflow commands, known failures,
+//! failed seeds to rerun, missing shards and coverage. `.ci/shards` checks that other programs can
+//! read the same output.
 
 use std::fs;
 use std::path::Path;
@@ -8,18 +9,20 @@ use std::process::Output;
 use crate::program::{command, json, root, run, scratch};
 use crate::seeds;
 
-/// A sweep of three seeds, of which the second fails.
+/// Returns the command line for a sweep of three seeds, of which the second fails.
 fn votes() -> String {
     let seed = seeds::get("forgotten_vote");
     format!("sweep swarm --seeds {}..{} --plant vote_before_fsync", seed - 1, seed + 2)
 }
 
-/// A sweep of four seeds from `first` on, with an injected bug that another check catches.
+/// Returns the command line for a sweep of four seeds starting at `first`, with an injected bug
+/// that a different check catches.
 fn restamps(first: u64) -> String {
     format!("sweep swarm --seeds {first}..{} --plant old_entries_restamped", first + 4)
 }
 
-/// Types a line in which `@` is that folder, with sweeps kept there.
+/// Runs a command line in which `@` stands for `dir`, which is also the state directory. Returns
+/// the exit code, stdout and stderr.
 fn typed(dir: &Path, line: &str, github: bool) -> (i32, String, String) {
     let line = line.replace('@', &dir.display().to_string());
     let mut command = command(root(), &line.split_whitespace().collect::<Vec<_>>());
@@ -32,7 +35,7 @@ fn typed(dir: &Path, line: &str, github: bool) -> (i32, String, String) {
 }
 
 #[test]
-fn a_failure_is_told_in_every_form_and_runs_again_from_its_file() {
+fn failure_is_reported_in_every_format_and_reruns_from_the_seed_file() {
     let dir = scratch("findings_forms");
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
     let files = "--junit @/j.xml --markdown @/page.md --failed-seeds @/failed";
@@ -65,7 +68,7 @@ fn a_failure_is_told_in_every_form_and_runs_again_from_its_file() {
 
 /// The test below needs two adjacent ranges that have the same single kind of failure.
 #[test]
-fn two_sweeps_fail_alike_from_some_seed() {
+fn two_sweeps_have_the_same_failure_in_some_seed() {
     let dir = scratch("findings_alike");
     let kinds = |first: u64| {
         typed(&dir, &format!("{} --known @/{first}.jsonl --remember", restamps(first)), false);
@@ -78,7 +81,7 @@ fn two_sweeps_fail_alike_from_some_seed() {
 }
 
 #[test]
-fn what_main_has_is_seen_before_and_what_it_has_not_is_new() {
+fn only_failures_missing_from_the_known_file_are_new() {
     let votes = votes();
     let first = seeds::get("restamped_entries");
     let dir = scratch("findings_known");
@@ -86,10 +89,10 @@ fn what_main_has_is_seen_before_and_what_it_has_not_is_new() {
     assert_eq!(
         typed(&dir, &format!("{votes} {known} --new-only"), false).0,
         1,
-        "nothing is known yet"
+        "no failure is known yet"
     );
     assert_eq!(typed(&dir, &format!("{} {known} --remember", restamps(first)), false).0, 1);
-    // Other seeds, the same kind.
+    // Different seeds with the same kind of failure.
     let later = format!("{} {known}", restamps(first + 4));
     let (code, page, _) = typed(&dir, &format!("{later} --new-only --junit @/j.xml"), false);
     assert!(code == 0 && page.contains("seen before") && !page.contains("FAIL"), "{page}");
@@ -98,27 +101,31 @@ fn what_main_has_is_seen_before_and_what_it_has_not_is_new() {
             .unwrap()
             .contains(r#"failures="0" errors="0" skipped="1""#)
     );
-    assert_eq!(typed(&dir, &later, false).0, 1, "known, and a failure all the same");
+    assert_eq!(typed(&dir, &later, false).0, 1, "a known failure still fails without `--new-only`");
     assert_eq!(typed(&dir, &format!("{votes} {known} --new-only"), false).0, 1);
     assert_eq!(
         typed(&dir, &format!("sweep swarm --seeds 0..2 --shard 1/2 {known} --remember"), false).0,
         0
     );
-    assert_eq!(typed(&dir, &format!("{later} --new-only"), false).0, 0, "a shard forgets nothing");
-    // What main no longer has is new again.
+    assert_eq!(
+        typed(&dir, &format!("{later} --new-only"), false).0,
+        0,
+        "a shard must not remove known failures"
+    );
+    // Once a full sweep no longer has a failure, that failure counts as new again.
     assert_eq!(typed(&dir, &format!("sweep swarm --seeds 0..2 {known} --remember"), false).0, 0);
     assert_eq!(typed(&dir, &format!("{later} --new-only"), false).0, 1);
 }
 
-/// The sample of format `known 1`.
+/// Reads the sample file of format `known 1`.
 #[test]
-fn kinds_that_an_earlier_version_wrote_are_known() {
+fn known_failures_from_an_earlier_version_are_recognised() {
     let line = format!("{} --known sim/tests/released/known_1.jsonl --new-only", votes());
     assert_eq!(typed(&scratch("findings_sample"), &line, false).0, 0);
 }
 
 #[test]
-fn a_lost_shard_is_named_with_the_line_that_makes_it() {
+fn missing_shard_is_reported_with_the_command_that_runs_it() {
     let dir = scratch("findings_shards");
     for shard in [1, 3] {
         let line =
@@ -138,12 +145,12 @@ fn a_lost_shard_is_named_with_the_line_that_makes_it() {
     );
     assert_eq!(typed(&dir, line.unwrap_or_else(|| panic!("{page}")), false).0, 0);
     assert_eq!(typed(&dir, merge, false).0, 0);
-    // Later seeds leave no gap.
+    // A missing directory is an error even if the other seeds have no gap.
     assert_eq!(typed(&dir, "merge @/whole @/later --out @/all", false).0, 65);
 }
 
 #[test]
-fn coverage_changes_no_run_and_knows_whom_a_fault_met() {
+fn coverage_records_fault_targets_without_changing_the_run() {
     let out = |name| scratch(name).display().to_string();
     let sweep = "sweep leader_crash --seeds 0..3 --out";
     let plain = json(&format!("{sweep} {}", out("coverage_plain")));

@@ -1,16 +1,18 @@
-//! A fresh host that starts from another's snapshot reaches an equal state. In `fresh_host.toml` the fifth
-//! host is away until the log that it would need is gone everywhere; it must be brought in by a snapshot,
-//! catch up, and after the blackout start again from what it was given.
+//! Tests that a new host which starts from another host's snapshot reaches the same state. In
+//! `fresh_host.toml`, the fifth host is down until all others have compacted the log entries that
+//! it needs. It must install a snapshot, catch up, and recover from that data after the final power
+//! loss.
 //!
-//! That states are equal is the claim of `state_machine_safety` (same hash at the same index) and `converged`
-//! (all at the end of the log); this test makes sure that the run is one in which they have something to say.
+//! `state_machine_safety` (same hash at the same index) and `converged` (all hosts at the end of
+//! the log) verify that the states are equal. These tests ensure that the run exercises both
+//! checks.
 
 use crate::program::{run, wavetank};
 
 const SCENARIO: &str = "sim/tests/fresh_host.toml";
 
 #[test]
-fn a_fresh_host_gets_a_snapshot_and_reaches_an_equal_state() {
+fn fresh_host_installs_a_snapshot_and_reaches_the_same_state() {
     for seed in 0..5 {
         let run = run(&format!("{SCENARIO} --seed {seed}"));
         assert_eq!(run["verdict"], "pass", "seed {seed}: {}", run["violations"]);
@@ -19,14 +21,15 @@ fn a_fresh_host_gets_a_snapshot_and_reaches_an_equal_state() {
     }
 }
 
-/// What the fifth host's node says, in order.
+/// Returns the Raft events of host `n5`, in order.
 fn told_by_n5(seed: u64) -> Vec<String> {
     let seed = seed.to_string();
     let output = wavetank(&["run", SCENARIO, "--seed", &seed, "--trace", "full"]);
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).expect("UTF-8");
-    // The trace follows what every page ends with: how to get it again.
-    let (_, trace) = text.rsplit_once("cargo wavetank run").expect("a page");
+    // The trace follows the rerun command that ends every report.
+    let (_, trace) =
+        text.rsplit_once("cargo wavetank run").expect("the report ends with a rerun command");
     let told = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
         let at = words.windows(2).position(|pair| pair == ["raft", "n5"])?;
@@ -36,13 +39,15 @@ fn told_by_n5(seed: u64) -> Vec<String> {
 }
 
 #[test]
-fn it_has_nothing_before_the_snapshot() {
+fn fresh_host_has_no_entries_before_the_snapshot() {
     for seed in 0..2 {
         let told = told_by_n5(seed);
-        let first = told.first().expect("it comes");
+        let first = told.first().expect("n5 starts");
         assert!(first.starts_with("recovered") && first.ends_with("term 0, log to 0, snapshot 0"));
         let find = |what: &str, so: &str| {
-            told.iter().position(|t| t.starts_with(what) && t.contains(so)).expect("it is told")
+            told.iter()
+                .position(|t| t.starts_with(what) && t.contains(so))
+                .expect("the event is in the trace")
         };
         let installed = find("snapshot", "installed");
         assert!(installed < find("appends", "to") && installed < find("applied", "to"), "{told:?}");

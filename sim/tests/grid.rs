@@ -1,23 +1,25 @@
-//! The grid as a whole run shows it: rows that are written out and rows that are stood for come to the same
-//! run; disks without room and nodes that die lose nothing that was acknowledged; and what cannot be is told
-//! before it begins.
+//! End-to-end tests of the grid. Real row contents and placeholder contents give the same run. Full
+//! disks and crashes lose no acknowledged rows. Invalid settings are rejected before the run
+//! starts.
 
 use serde_json::Value;
 
 use crate::program;
 
-/// Memory for a tenth of the pages of the whole load, so that some are written out, replaced and waited for.
+/// Has memory for a tenth of the workload's pages, which forces checkpoints, page replacement and
+/// throttling.
 const SMALL: &str =
     "stream_500x8_index_before --set rows=200000 --set pages=800 --set checkpoint_buffer=4MiB";
 
-/// What a run came to. The digest is no part of it, for it covers the bytes of rows.
+/// Returns the result of a run without its digest, which depends on the row contents.
 fn result(run: &Value) -> [&Value; 4] {
     ["verdict", "measures", "events", "polls"].map(|key| &run[key])
 }
 
-/// Two hundred thousand rows, byte for byte through messages, logs, tables, pages and files, and as zeroes.
+/// Runs 200,000 rows twice: with real bytes in messages, logs, tables, pages and files, and with
+/// zeros.
 #[test]
-fn rows_that_are_written_out_change_no_measure() {
+fn real_row_contents_change_no_metric() {
     let run = |contents: &str| program::run(&format!("{SMALL} --set contents={contents}"));
     let derived = run("derived");
     let written = run("written");
@@ -30,17 +32,17 @@ fn rows_that_are_written_out_change_no_measure() {
 }
 
 #[test]
-fn a_disk_that_is_too_small_is_named() {
+fn too_small_disk_is_reported() {
     let run = program::run("sim/tests/grid.toml --set disk_capacity=400MiB");
     assert_eq!((&run["verdict"], &run["class"]), (&"fail".into(), &"liveness".into()), "{run}");
     let text = run["violations"][0]["text"].as_str().expect("a text");
     assert!(text.contains("a table to be loaded") && text.contains("no room on the disk of"));
 }
 
-/// A client that gives up before a full disk reads what there is. A partition whose primary is held up by its
-/// disk cannot be read within one attempt, and says so.
+/// The client gives up on a full disk and reads back what was stored. A partition whose primary is
+/// blocked on its disk cannot be read in one attempt, and is reported as unreadable.
 #[test]
-fn a_disk_that_is_too_small_loses_nothing() {
+fn too_small_disk_loses_no_rows() {
     let kept = program::scratch("grid_full").join("trace.txt");
     let sets = "--set retries=1 --set retry_timeout=3s --set disk_capacity=400MiB";
     let line = format!("sim/tests/grid.toml {sets} --keep-trace {}", kept.display());
@@ -50,13 +52,17 @@ fn a_disk_that_is_too_small_loses_nothing() {
     let read = count(" missing, ");
     let whole = count(" rows, 0 missing, 0 strange");
     let unread = count(" could not be read");
-    assert!(trace.contains("gives up") && read == whole, "{whole} of {read} partitions");
-    assert!(read > unread && read + unread == 10, "{read} partitions read, {unread} not");
+    assert!(
+        trace.contains("gives up") && read == whole,
+        "only {whole} of {read} partitions are complete"
+    );
+    assert!(read > unread && read + unread == 10, "{read} partitions read, {unread} unreadable");
 }
 
-/// Nodes die, their disks fill up and have room again, and every row that was acknowledged reads back.
+/// Nodes crash, and their disks fill up and free up again. Every acknowledged row must be read
+/// back.
 #[test]
-fn what_was_acknowledged_survives_crashes_and_full_disks() {
+fn acknowledged_rows_survive_crashes_and_full_disks() {
     let out = program::scratch("grid_troubled");
     let line = format!("sweep sim/tests/grid_troubled.toml --seeds 0..10 --out {}", out.display());
     let runs = program::json(&line);
@@ -70,7 +76,7 @@ fn what_was_acknowledged_survives_crashes_and_full_disks() {
 }
 
 #[test]
-fn what_cannot_be_is_refused() {
+fn invalid_settings_are_rejected() {
     for (set, why) in [
         ("page=0", "`0` is out of range; allowed: 1 to 25000"),
         ("replicas=7", "replicas 7 is more than there are hosts, 5"),
@@ -82,9 +88,10 @@ fn what_cannot_be_is_refused() {
     }
 }
 
-/// Ten containers' worth of pages: a node says that they do not fit, and does not start.
+/// The pages need the memory of ten containers. A node reports that they do not fit, and does not
+/// start.
 #[test]
-fn memory_that_a_machine_does_not_have_is_named() {
+fn insufficient_memory_is_reported() {
     let output = program::wavetank(&["run", "sim/tests/grid.toml", "--set", "pages=10000000"]);
     let told = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(2), "{told}");

@@ -1,10 +1,12 @@
-//! Several Raft groups in one process share a log, connections and threads, and stay apart: after crashes,
-//! power losses and partitions each group has one log and one state on all hosts, every group reaches its
-//! goal, and the same seed in perturbed surroundings is the same run.
+//! Tests that several Raft groups in one process stay isolated while sharing a log, connections and
+//! threads. After crashes, power losses and partitions, each group has the same log and state on
+//! all hosts and reaches its target entry count. A seed gives the same run in a perturbed
+//! environment.
 //!
-//! The node is made for this test: no store yet has more than one group. It is its own load (whoever leads a
-//! group proposes to it), an entry is filled with its group's number, and a state that meets an entry or an
-//! image of another group says so. Chains and states are compared by the checks that judge the real nodes.
+//! The node exists only for this test, because no store has more than one group yet. It generates
+//! its own load: each group's leader proposes entries filled with the group's number. A state
+//! machine panics if it receives an entry or snapshot of another group. The checks for the real
+//! nodes compare the logs and states.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,22 +27,22 @@ use raft_driver::{Config, Image, Raft, StateMachine};
 use crate::bystander;
 
 const GROUPS: [u32; 4] = [1, 2, 3, 7];
-/// Entries that each group's leaders put into its log.
+/// The number of entries that each group must apply.
 const GOAL: u64 = 350;
 const SEEDS: u64 = 8;
 
-/// What a group replicates: a number that depends on all its entries and their order.
+/// A group's state machine: a checksum that depends on all its entries and their order.
 struct Sum {
     group: u32,
     value: u64,
-    /// Entries so far; shared with the load, which ends at the goal.
+    /// The number of entries applied. Shared with the proposer, which stops at `TARGET_ENTRIES`.
     entries: Arc<AtomicU64>,
 }
 
 impl StateMachine for Sum {
     fn apply(&mut self, index: u64, _: u64, _: &Bytes, data: &Bytes) -> Bytes {
         let own = data.iter().all(|b| u32::from(*b) == self.group);
-        assert!(own, "group {} is given an entry of another group", self.group);
+        assert!(own, "group {} received an entry of another group", self.group);
         self.value = self.value.wrapping_mul(31).wrapping_add(index + data.len() as u64);
         self.entries.fetch_add(u64::from(!data.is_empty()), Ordering::Relaxed);
         Bytes::new()
@@ -56,12 +58,14 @@ impl StateMachine for Sum {
 
     fn restore(&mut self, image: Chunks) -> io::Result<()> {
         let bytes = image.to_bytes();
-        let parts: Vec<u64> =
-            bytes.chunks(8).map(|c| u64::from_le_bytes(c.try_into().expect("eight"))).collect();
+        let parts: Vec<u64> = bytes
+            .chunks(8)
+            .map(|c| u64::from_le_bytes(c.try_into().expect("the chunk has 8 bytes")))
+            .collect();
         let [group, value, entries] = parts[..] else {
-            return Err(io::Error::other("an image of another size"));
+            return Err(io::Error::other("the snapshot has the wrong size"));
         };
-        assert_eq!(group, u64::from(self.group), "an image of another group");
+        assert_eq!(group, u64::from(self.group), "the snapshot belongs to another group");
         self.value = value;
         self.entries.store(entries, Ordering::Relaxed);
         Ok(())
@@ -89,7 +93,7 @@ async fn groups(host: Host, config: Config, members: Members) -> io::Result<()> 
     raft.ended().await
 }
 
-/// Proposes to a group while this host leads it, until the goal is reached.
+/// Proposes entries to `group` whenever this host leads it, until `TARGET_ENTRIES` are applied.
 async fn lead(host: Host, raft: Raft, group: u32, me: u64, entries: Arc<AtomicU64>) {
     while entries.load(Ordering::Relaxed) < GOAL {
         host.clock().sleep(Duration::from_millis(8)).await;
@@ -97,19 +101,19 @@ async fn lead(host: Host, raft: Raft, group: u32, me: u64, entries: Arc<AtomicU6
             continue;
         }
         let data = Bytes::from(vec![group as u8; 300 * group as usize]);
-        // What became of it the checks say; nobody waits for an answer that may never come.
+        // Do not wait for responses, which may never arrive. The checks verify the outcome.
         drop(raft.propose(group, b"", data));
         drop(raft.read(group));
     }
 }
 
-/// What a run must have gone through to have tested anything.
+/// Records what a run exercised, so that the test can tell that it was not vacuous.
 #[derive(Default)]
 struct Seen {
     applied: BTreeMap<u32, u64>,
     leaders: BTreeSet<usize>,
     installed: BTreeSet<u32>,
-    /// Which groups had promised something that lies in this segment of this host.
+    /// For each (host, WAL segment), the groups that acknowledged an entry stored in that segment.
     segments: BTreeMap<(usize, u64), BTreeSet<u32>>,
 }
 
@@ -150,7 +154,7 @@ impl Check for Seen {
 fn registry() -> Registry {
     let seen = CheckWord {
         word: "seen",
-        about: "What happened.",
+        about: "Measures what the run exercised.",
         claim: Claim::Measures,
         make: |_| Ok(Box::new(Seen::default())),
     };
@@ -173,11 +177,11 @@ fn registry() -> Registry {
 }
 
 fn count(outcome: &Outcome, name: &str) -> u64 {
-    outcome.measure(name).unwrap_or_else(|| panic!("no measure {name}")).value
+    outcome.measure(name).unwrap_or_else(|| panic!("no metric {name}")).value
 }
 
 #[test]
-fn groups_on_one_log_stay_apart_and_agree() {
+fn groups_sharing_a_log_stay_isolated_and_converge() {
     let registry = leak(registry());
     let scenario = Library::find(registry).load("sim/tests/groups.toml", &[]);
     let scenario = Arc::new(scenario.unwrap_or_else(|e| panic!("{e:?}")));
@@ -198,15 +202,16 @@ fn groups_on_one_log_stay_apart_and_agree() {
         let perturbed = Options { perturbed: true, other_wall: true, ..Options::seed(seed) };
         let again = run(&scenario, registry, &perturbed).unwrap();
         assert_eq!(again.digest, outcome.digest, "seed {seed}");
-        assert_ne!(again.canary, outcome.canary, "the perturbation reaches the hash keys");
+        assert_ne!(again.canary, outcome.canary, "the perturbation should change the hash keys");
     }
-    assert_eq!(installed, GROUPS.len() as u64, "every group got a snapshot from a peer");
+    assert_eq!(installed, GROUPS.len() as u64, "every group should install a snapshot from a peer");
     assert!(reached.values().all(|times| *times > 0), "{reached:?}");
 }
 
-/// The net catches fish: a promise without a sync is found, though another group's sync often covers it.
+/// Positive control: an acknowledgement before fsync is detected, although another group's fsync
+/// often hides it.
 #[test]
-fn a_planted_defect_is_found_in_a_cluster_of_several_groups() {
+fn injected_bug_is_caught_with_several_groups() {
     let registry = leak(registry());
     let scenario = Library::find(registry).load("sim/tests/groups.toml", &[]);
     let scenario = Arc::new(scenario.unwrap_or_else(|e| panic!("{e:?}")));

@@ -1,5 +1,5 @@
-//! A check is asked about the facts that it says it hears of. Were it asked about all of them it would come
-//! to the same: the same verdict, findings, counts and measures, with sound nodes and with defects.
+//! A check receives only the events that it subscribes to. This tests that delivering all events
+//! gives the same verdict, violations, counts and metrics, with and without injected bugs.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use kernel::run::{Options, leak, run};
 
 use crate::tank;
 
-/// A check that is asked about everything.
+/// Wraps a check so that it receives every event.
 struct AllEars(Box<dyn Check>);
 
 impl Check for AllEars {
@@ -57,20 +57,21 @@ fn all_ears<const N: usize>(argument: Option<&str>) -> Result<Box<dyn Check>, St
     Ok(Box::new(AllEars(check)))
 }
 
-/// One for each check; what makes one is a plain function, so they are counted out.
-macro_rules! all_ears {
+/// Generates one constructor per check. A constructor is a plain function pointer, so the indices
+/// must be enumerated.
+macro_rules! unfiltered_constructors {
     ($($tens:literal)*) => {
         [$(
-            all_ears::<{ 10 * $tens }>, all_ears::<{ 10 * $tens + 1 }>,
-            all_ears::<{ 10 * $tens + 2 }>, all_ears::<{ 10 * $tens + 3 }>,
-            all_ears::<{ 10 * $tens + 4 }>, all_ears::<{ 10 * $tens + 5 }>,
-            all_ears::<{ 10 * $tens + 6 }>, all_ears::<{ 10 * $tens + 7 }>,
-            all_ears::<{ 10 * $tens + 8 }>, all_ears::<{ 10 * $tens + 9 }>,
+            make_unfiltered::<{ 10 * $tens }>, make_unfiltered::<{ 10 * $tens + 1 }>,
+            make_unfiltered::<{ 10 * $tens + 2 }>, make_unfiltered::<{ 10 * $tens + 3 }>,
+            make_unfiltered::<{ 10 * $tens + 4 }>, make_unfiltered::<{ 10 * $tens + 5 }>,
+            make_unfiltered::<{ 10 * $tens + 6 }>, make_unfiltered::<{ 10 * $tens + 7 }>,
+            make_unfiltered::<{ 10 * $tens + 8 }>, make_unfiltered::<{ 10 * $tens + 9 }>,
         )*]
     };
 }
 
-const ALL_EARS: [MakeCheck; 90] = all_ears![0 1 2 3 4 5 6 7 8];
+const ALL_EARS: [MakeCheck; 90] = unfiltered_constructors![0 1 2 3 4 5 6 7 8];
 
 fn registry() -> Registry {
     let words = checks::words();
@@ -85,7 +86,7 @@ fn says(outcome: &Outcome) -> String {
 }
 
 #[test]
-fn what_a_check_does_not_hear_of_would_change_nothing() {
+fn unsubscribed_events_do_not_affect_any_check() {
     let usual = leak(tank::registry());
     let asked = leak(registry());
     let load = |registry: &'static Registry, name: &str| {
@@ -122,12 +123,15 @@ fn what_a_check_does_not_hear_of_would_change_nothing() {
             for seed in 0..seeds {
                 let plants = if plant.is_empty() { vec![] } else { vec![plant.to_string()] };
                 let options = || Options { plants: plants.clone(), ..Options::seed(seed) };
-                let one = run(&one, usual, &options()).expect("runs");
-                let other = run(&other, asked, &options()).expect("runs");
+                let one = run(&one, usual, &options()).expect("the scenario runs");
+                let other = run(&other, asked, &options()).expect("the scenario runs");
                 assert_eq!(says(&one), says(&other), "{name}, seed {seed}, {plant}");
                 failed += u64::from(!one.violations.is_empty());
             }
         }
     }
-    assert!(failed >= 12, "defects that nobody notices show nothing: {failed}");
+    assert!(
+        failed >= 12,
+        "only {failed} runs failed; the comparison needs runs in which injected bugs are caught"
+    );
 }

@@ -1,6 +1,6 @@
-//! `judge` as a program: files of several dialects are told by their content, packed or not; exit codes say
-//! what was found; and `--watch` ends at a violation while its history is still being written. What the
-//! dialects and models mean is tested in the crate `judge`.
+//! Tests the `judge` command. It detects a file's format from its content, gzipped or not. Its exit
+//! code reflects the verdict. With `--watch`, it exits at a violation while the history is still
+//! being written. The `judge` crate tests the formats and models themselves.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use crate::program::{command, json_lines, scratch};
 
-/// A write of 1, and a read that finds this, as `run --keep-history` spells them.
+/// Returns a history in the format of `run --keep-history`: a write of 1, then a read that returns
+/// `read_value`.
 fn edn(found: &str) -> String {
     let events = [
         ("invoke", "write", "1"),
@@ -30,7 +31,7 @@ const LOG: &str =
     "INFO  jepsen.util - 0\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:read\t0\n";
 const JSONL: &str = "{\"id\": \"own\", \"model\": \"set\", \"ops\": []}\n";
 
-/// A short text as gzip, in one stored block.
+/// Encodes a short text as gzip, in one stored (uncompressed) block.
 fn packed(text: &str) -> Vec<u8> {
     let bit = |crc: u32, _| (crc >> 1) ^ (0xedb8_8320 * (crc & 1));
     let crc = !text.bytes().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(byte), bit));
@@ -44,10 +45,10 @@ fn start(dir: &Path, line: &str) -> Child {
     let arguments: Vec<&str> = ["judge"].into_iter().chain(line.split(' ')).collect();
     let mut judge = command(dir, &arguments);
     judge.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    judge.spawn().expect("it starts")
+    judge.spawn().expect("`judge` starts")
 }
 
-/// What it says when it has ended by itself.
+/// Waits for `child` to exit and returns its output. Kills it after 60 s.
 fn ended(mut child: Child) -> Output {
     let begun = Instant::now();
     while child.try_wait().unwrap().is_none() {
@@ -60,7 +61,7 @@ fn ended(mut child: Child) -> Output {
 }
 
 #[test]
-fn files_are_told_by_their_content() {
+fn format_is_detected_from_file_content() {
     let dir = scratch("histories-content");
     fs::write(dir.join("a"), packed(&format!("\u{feff}{}", edn("1").replace('\n', "\r\n"))))
         .unwrap();
@@ -75,7 +76,7 @@ fn files_are_told_by_their_content() {
 }
 
 #[test]
-fn a_violation_comes_with_its_prefix_and_a_picture() {
+fn violation_is_reported_with_its_prefix_and_a_diagram() {
     let dir = scratch("histories-picture");
     fs::write(dir.join("stale"), edn("nil")).unwrap();
     let output = ended(start(&dir, "stale"));
@@ -90,7 +91,7 @@ fn a_violation_comes_with_its_prefix_and_a_picture() {
 }
 
 #[test]
-fn what_is_cut_short_is_bad_input_and_spoils_no_other_file() {
+fn truncated_file_is_rejected_without_affecting_other_files() {
     let dir = scratch("histories-cut");
     let good = edn("1");
     fs::write(dir.join("good"), &good).unwrap();
@@ -109,7 +110,7 @@ fn what_is_cut_short_is_bad_input_and_spoils_no_other_file() {
 }
 
 #[test]
-fn watching_a_file_waits_for_a_half_written_line_and_ends_at_the_violation() {
+fn watch_waits_for_a_partial_line_and_exits_at_the_violation() {
     let dir = scratch("histories-watch");
     let stale = edn("2");
     let (head, rest) = stale.as_bytes().split_at(stale.len() - 5);
@@ -123,13 +124,13 @@ fn watching_a_file_waits_for_a_half_written_line_and_ends_at_the_violation() {
 }
 
 #[test]
-fn watching_standard_input_ends_with_it_or_before() {
+fn watch_on_stdin_exits_at_eof_or_at_a_violation() {
     let dir = scratch("histories-stdin");
     for (found, code) in [("1", 0), ("2", 1)] {
         let mut child = start(&dir, "- --watch");
         let mut input = child.stdin.take().unwrap();
         input.write_all(edn(found).as_bytes()).unwrap();
-        // It is closed only if nothing is wrong.
+        // Keep stdin open if a violation is expected, so that `judge` must exit before EOF.
         let open = (code == 1).then_some(input);
         assert_eq!(ended(child).status.code(), Some(code));
         drop(open);

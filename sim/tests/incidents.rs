@@ -1,5 +1,5 @@
-//! The library of incidents as a reader meets it, and histories that a run hands to other checkers.
-//! `.ci/incidents` sweeps each illness and each cure.
+//! Tests the `incidents` command, and histories that a run exports for other checkers.
+//! `.ci/incidents` sweeps each incident and its fix.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use crate::program::{command, json, json_lines, refused, root, run, scratch, wav
 use crate::seeds;
 
 #[test]
-fn each_incident_has_a_source_of_its_own_and_a_cure_beside_it() {
+fn each_incident_has_a_source_and_a_fix() {
     let all = json("incidents");
     let words = |field: &str| -> BTreeSet<String> {
         all.iter().map(|incident| incident[field].as_str().unwrap().to_string()).collect()
@@ -22,11 +22,14 @@ fn each_incident_has_a_source_of_its_own_and_a_cure_beside_it() {
     let files = files.filter_map(|file| stem(file.unwrap().file_name().into_string().unwrap()));
     assert_eq!(files.collect::<BTreeSet<_>>(), &words("name") | &words("cure"));
     let taken = |name: &String| root().join(format!("sim/scenarios/{name}.toml")).exists();
-    assert!(!words("name").iter().chain(&words("cure")).any(taken), "a name means one scenario");
+    assert!(
+        !words("name").iter().chain(&words("cure")).any(taken),
+        "an incident and a scenario have the same name"
+    );
 }
 
 #[test]
-fn an_installed_program_has_them_and_tells_one_with_its_cure() {
+fn installed_binary_lists_incidents_and_shows_one_with_its_fix() {
     let elsewhere = std::env::temp_dir();
     let typed = |words: &[&str]| command(&elsewhere, words).output().unwrap();
     assert_eq!(json_lines(&typed(&["incidents", "--format", "json"]).stdout), json("incidents"));
@@ -38,7 +41,7 @@ fn an_installed_program_has_them_and_tells_one_with_its_cure() {
 }
 
 #[test]
-fn words_and_measures_find_the_night_that_is_alike() {
+fn incidents_are_found_by_keywords_and_metrics() {
     let stops = json("incidents WRITES stopped, all nodes were up");
     assert!(
         stops.len() >= 2
@@ -66,9 +69,10 @@ fn words_and_measures_find_the_night_that_is_alike() {
     refused(&["incidents", "--like", dir.join("night").to_str().unwrap()], 65, "`no_ack_max`");
 }
 
-/// The file alone says what the run's own check says, with a defect and without.
+/// `judge` reaches the same verdict from the saved history as the run's own check, with and without
+/// an injected bug.
 #[test]
-fn a_history_that_was_kept_is_judged_as_its_run_was() {
+fn saved_history_gets_the_same_verdict_as_its_run() {
     let file = scratch("kept_history").join("history.edn").display().to_string();
     let mut verdicts = BTreeSet::new();
     let mut seeds: BTreeSet<u64> = (0..4).collect();

@@ -1,11 +1,12 @@
-//! Ctrl-C in a long sweep: it ends soon, with 130, and prints what was finished; the same command for a range
-//! around it runs only what is missing, and what comes out then is what an uninterrupted sweep prints.
+//! Tests Ctrl-C during a long sweep. The sweep exits promptly with 130 and prints the finished
+//! seeds. Running it again with a range that includes them runs only the missing seeds, and prints
+//! the same as an uninterrupted sweep.
 //!
-//! That a finished seed is not run again is shown by a forged line: a result that no run can give, sealed as
-//! the sweep seals its lines, is still there after the second sweep.
+//! To show that a finished seed is not run again, a test stores an impossible result with a valid
+//! checksum, and checks that it survives the next sweep.
 //!
-//! The other thing that ends a sweep early is its time budget, which is no excuse: exit 8. A reader who
-//! closes the pipe ends any command, and that is none of its failures.
+//! A sweep that exceeds its time budget also stops early, but fails with exit code 8. A closed
+//! stdout pipe ends any command without an error.
 
 use std::fs;
 use std::path::Path;
@@ -24,7 +25,7 @@ fn sweep(out: &Path, seeds: &str) -> Command {
     command(root(), &[&fixed[..], &["--seeds", seeds, "--out", &out]].concat())
 }
 
-/// The lines of seeds, and the summary.
+/// Parses a sweep's output into the per-seed results and the summary.
 fn read(output: &Output) -> (Vec<Value>, Value) {
     let mut lines = json_lines(&output.stdout);
     let mut last = lines.pop().unwrap_or_else(|| panic!("nothing was printed: {output:?}"));
@@ -39,25 +40,26 @@ fn finished(out: &Path) -> usize {
     fs::read_to_string(out.join("results.jsonl")).map_or(0, |text| text.lines().count())
 }
 
-/// Begins a sweep that would take hours, and stops it once some seeds are finished.
+/// Starts a sweep that would take hours, and sends it `signal` once some seeds have finished.
 fn interrupted(out: &Path, signal: &str) -> Output {
     let mut sweep = sweep(out, "0..100000");
-    let child = sweep.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
+    let child =
+        sweep.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the sweep starts");
     let begun = Instant::now();
     while finished(out) < 8 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "no seed is finished");
+        assert!(begun.elapsed() < Duration::from_secs(60), "too few seeds finished within 60 s");
         sleep(Duration::from_millis(20));
     }
     let sent = Instant::now();
     let kill = Command::new("kill").args([signal, &child.id().to_string()]).status();
     assert!(kill.expect("kill runs").success());
-    let output = child.wait_with_output().expect("it ends");
-    // Two seconds are promised; a busy machine gets some more.
+    let output = child.wait_with_output().expect("the sweep exits");
+    // The documented limit is two seconds. Allow more for a busy machine.
     assert!(sent.elapsed() < Duration::from_secs(5), "{:?}", sent.elapsed());
     output
 }
 
-/// Makes the first line of a folder one that no run could give.
+/// Replaces the first result in `out` with one that no run could produce. Returns its seed.
 fn forge(out: &Path) -> u64 {
     let path = out.join("results.jsonl");
     let text = fs::read_to_string(&path).unwrap();
@@ -75,7 +77,7 @@ fn forge(out: &Path) -> u64 {
 }
 
 #[test]
-fn an_interrupted_sweep_tells_what_was_finished_and_is_continued() {
+fn interrupted_sweep_reports_finished_seeds_and_resumes() {
     let broken_off = scratch("interrupt");
     let whole = scratch("interrupt-whole");
     let output = interrupted(&broken_off, "-INT");
@@ -98,7 +100,10 @@ fn an_interrupted_sweep_tells_what_was_finished_and_is_continued() {
     let (uninterrupted, _) = read(&output);
     assert_eq!(after, uninterrupted);
     let bytes = |out: &Path| fs::read(out.join("results.jsonl")).unwrap();
-    assert!(bytes(&broken_off) == bytes(&whole), "the folders differ");
+    assert!(
+        bytes(&broken_off) == bytes(&whole),
+        "the resumed and uninterrupted sweeps stored different results"
+    );
 
     let forged = forge(&broken_off);
     let output = sweep(&broken_off, &range).output().unwrap();
@@ -109,7 +114,7 @@ fn an_interrupted_sweep_tells_what_was_finished_and_is_continued() {
 }
 
 #[test]
-fn a_request_to_terminate_is_an_interrupt_too() {
+fn sigterm_interrupts_a_sweep() {
     let out = scratch("interrupt-term");
     let output = interrupted(&out, "-TERM");
     assert_eq!(output.status.code(), Some(130), "{output:?}");
@@ -117,7 +122,7 @@ fn a_request_to_terminate_is_an_interrupt_too() {
 }
 
 #[test]
-fn a_sweep_that_runs_out_of_time_says_so_and_fails() {
+fn sweep_that_exceeds_its_time_budget_fails() {
     let cut = |folder: &str, more: &[&str]| {
         let mut command = sweep(&scratch(folder), "0..100000");
         command.args(["--ci", "--set", "ci.seconds=1"]).args(more).output().unwrap()
@@ -128,14 +133,15 @@ fn a_sweep_that_runs_out_of_time_says_so_and_fails() {
     assert_eq!((&summary["exit"], &summary["seeds"]), (&8.into(), &lines.len().into()));
     assert_eq!((&summary["cut_short"], &summary["interrupted"]), (&true.into(), &false.into()));
 
-    // As many as the scenario asks for are there: what else was typed is a wish and no budget.
+    // The scenario's own `ci.seeds` have finished, so missing the rest of the requested range is
+    // not a failure.
     let summary = read(&cut("interrupt-enough", &["--set", "ci.seeds=1"])).1;
     assert_eq!(summary["cut_short"], true);
     assert!(summary["exit"] != 8, "{summary}");
 }
 
 #[test]
-fn an_interrupted_tour_shows_nothing_and_says_so() {
+fn interrupted_tour_prints_only_a_notice() {
     let dir = scratch("interrupt-tour");
     let scenarios = dir.join("sim/scenarios");
     fs::create_dir_all(&scenarios).unwrap();
@@ -145,23 +151,27 @@ fn an_interrupted_tour_shows_nothing_and_says_so() {
         fs::write(scenarios.join(name), long.replace("1MB", "1KB")).unwrap();
     }
     let mut tour = command::<&str>(&dir, &[]);
-    let child = tour.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
+    let child =
+        tour.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the tour starts");
     sleep(Duration::from_secs(1));
     let kill = Command::new("kill").args(["-INT", &child.id().to_string()]).status();
     assert!(kill.expect("kill runs").success());
-    let output = child.wait_with_output().expect("it ends");
+    let output = child.wait_with_output().expect("the tour exits");
     assert_eq!(output.status.code(), Some(130), "{output:?}");
-    assert!(output.stdout.is_empty(), "half a tour is none: {output:?}");
+    assert!(
+        output.stdout.is_empty(),
+        "an interrupted tour must not print partial output: {output:?}"
+    );
     assert!(String::from_utf8_lossy(&output.stderr).contains("interrupted"), "{output:?}");
 }
 
 #[test]
-fn a_reader_who_has_seen_enough_is_no_failure() {
+fn closed_stdout_pipe_is_not_an_error() {
     for line in ["list", "run leader_crash --trace full"] {
         let (reader, writer) = std::io::pipe().expect("a pipe");
         drop(reader);
         let arguments: Vec<&str> = line.split_whitespace().collect();
-        let output = command(root(), &arguments).stdout(writer).output().expect("it runs");
+        let output = command(root(), &arguments).stdout(writer).output().expect("the program runs");
         let says = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(0), "{line}: {says}");
         assert!(!says.contains("error"), "{line}: {says}");

@@ -1,7 +1,9 @@
-//! The plans in `faults/plans`: a plan of a fixed bug passes, and a plan with an injected bug fails.
+//! Tests the saved plans in `faults/plans`: the plan of a fixed bug passes, and a plan with an
+//! injected bug fails.
 //!
-//! Update mode renews the envelopes of the plans that still fail. It replaces a plan that misses its injected
-//! bug with a shrunk seed that trips the same check. Plans of fixed bugs are never changed.
+//! Update mode refreshes the `[envelope]` of each plan that still fails. If a plan no longer
+//! triggers its injected bug, it is replaced with a shrunk seed that fails the same check. Plans of
+//! fixed bugs are never changed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,26 +19,28 @@ const MAX_SEEDS: u64 = 2000;
 /// With these options the shrunk plan does not depend on the machine's speed.
 const SHRINK: &str = "--runs 200 --jobs 2 --budget 1h";
 
-/// The scenarios that have kept plans.
+/// Returns the scenarios that have saved plans.
 fn scenarios() -> BTreeSet<String> {
-    let entries = fs::read_dir(root().join("faults/plans")).expect("kept plans").flatten();
-    let names = entries.map(|entry| entry.file_name().into_string().expect("a plain name"));
+    let entries = fs::read_dir(root().join("faults/plans"))
+        .expect("the directory of saved plans exists")
+        .flatten();
+    let names = entries.map(|entry| entry.file_name().into_string().expect("a UTF-8 file name"));
     names.filter_map(|name| Some(name.split_once('-')?.0.to_string())).collect()
 }
 
-/// What a sweep reports about the scenario's kept plans.
+/// Runs a sweep and returns its results for the scenario's saved plans.
 fn replay(scenario: &str, options: &str) -> Vec<Value> {
     let out = scratch(&format!("kept-plans-{scenario}"));
     let line = format!("sweep {scenario} --seeds 0..1 --out {} {options}", out.display());
     let summary = json(&line).pop().expect("a summary");
-    summary["summary"]["kept"].as_array().expect("kept plans").clone()
+    summary["summary"]["kept"].as_array().expect("an array of saved plans").clone()
 }
 
 /// Replaces the plan in `file` with a new one for the same injected bugs, settings and check.
 fn replace(scenario: &str, file: &str, check: &Value) {
     let path = root().join(file);
-    let old = fs::read_to_string(&path).expect("a kept plan");
-    let doc = Doc::parse(file, &old, "").expect("a sweep has read it");
+    let old = fs::read_to_string(&path).expect("the saved plan is readable");
+    let doc = Doc::parse(file, &old, "").expect("a sweep has already parsed the plan");
     let mut reader = Reader::new(&doc);
     let mut options = String::new();
     for (key, flag) in [("plants", "--plant"), ("mute", "--mute"), ("sets", "--set")] {
@@ -45,7 +49,7 @@ fn replace(scenario: &str, file: &str, check: &Value) {
     let mut seeds = (0..MAX_SEEDS).map(|seed| format!("{scenario} --seed {seed}{options}"));
     let failing = seeds.find(|seed| run(seed)["violations"][0]["check"] == *check);
     let failing = failing
-        .unwrap_or_else(|| panic!("{file}: none of {MAX_SEEDS} seeds trips {check} with{options}"));
+        .unwrap_or_else(|| panic!("{file}: none of {MAX_SEEDS} seeds fails {check} with{options}"));
     let shrunk = json(&format!("shrink {failing} {SHRINK} --keep")).remove(0);
     assert_eq!(shrunk["check"], *check, "{shrunk}");
     // The new plan has overwritten the old one if both have the same seed.
@@ -55,7 +59,7 @@ fn replace(scenario: &str, file: &str, check: &Value) {
 }
 
 #[test]
-fn each_plan_does_what_it_was_kept_for() {
+fn each_saved_plan_has_its_expected_outcome() {
     let scenarios = scenarios();
     assert!(!scenarios.is_empty());
     for scenario in &scenarios {

@@ -1,8 +1,10 @@
-//! Leases, hand-overs and graceful stops of the Raft driver, without a store on it: nobody reads under a
-//! lease once another leader has been elected, also when the old one is cut off while it hands over; a
-//! stopped node has answered whoever proposed to it, and starts again in the same process.
+//! Tests leases, leadership transfer and graceful shutdown in the Raft driver, without a store. No
+//! node serves a lease read after another leader is elected, even if the old leader is partitioned
+//! during a transfer. A stopping node responds to all pending proposals, and can restart in the
+//! same process.
 //!
-//! The node is its own load, as in `groups`. Linearizability of what clients read is judged elsewhere.
+//! The node generates its own load, as in `groups`. Other tests check that client reads are
+//! linearizable.
 
 use std::io;
 use std::sync::Arc;
@@ -23,16 +25,16 @@ use crate::bystander;
 
 const GROUP: u32 = 1;
 const SEEDS: u64 = 6;
-/// Turns of a leader between two hand-overs, and those until it stops.
+/// A leader's steps between two leadership transfers, and (below) its steps until it stops.
 const TURNS: u64 = 60;
 const LAST: u64 = 200;
-/// Proposals right before a stop.
+/// The number of proposals made just before a stop.
 const AT_ONCE: u64 = 5;
 
-/// What a stop came to.
+/// The event that a node emits after a graceful stop.
 #[derive(Debug)]
 struct Stopped {
-    /// Proposals that went through.
+    /// The number of final proposals that succeeded.
     ok: u64,
 }
 
@@ -44,14 +46,14 @@ impl Event for Stopped {
         "stopped"
     }
     fn text(&self) -> String {
-        format!("stopped, {} of {AT_ONCE} went through", self.ok)
+        format!("stopped, {} of {AT_ONCE} proposals succeeded", self.ok)
     }
     fn facts(&self, facts: &mut Facts<'_>) {
         facts.num(self.ok);
     }
 }
 
-/// How many entries there were.
+/// A state machine that counts its entries.
 struct Count(u64);
 
 impl StateMachine for Count {
@@ -99,7 +101,7 @@ async fn load(host: Host, raft: Raft, members: Members) {
         turn += 1;
         drop(raft.read(GROUP));
         if turn % TURNS == 0 {
-            // Nothing is under way, so the order to campaign leaves at once, before the cut.
+            // No proposal is in flight, so `TimeoutNow` is sent immediately, before the partition.
             let to = members.me % members.all.len() as u64 + 1;
             drop(raft.transfer(GROUP, to));
         } else {
@@ -107,7 +109,7 @@ async fn load(host: Host, raft: Raft, members: Members) {
         }
     }
     let last: Vec<_> = (0..AT_ONCE).map(|_| propose()).collect();
-    raft.stop().await.expect("the disk is well");
+    raft.stop().await.expect("the disk has not failed");
     let mut ok = 0;
     for outcome in last {
         ok += u64::from(outcome.await.is_ok());
@@ -115,7 +117,7 @@ async fn load(host: Host, raft: Raft, members: Members) {
     host.emit(Stopped { ok });
 }
 
-/// No read under a lease of a term after another has won a later one.
+/// Checks that no lease read is served in a term after a leader is elected in a later term.
 #[derive(Default)]
 struct Exclusive {
     elected: u64,
@@ -137,7 +139,10 @@ impl Check for Exclusive {
             Some(RaftEvent::LeaseRead { term, reads, .. }) => {
                 self.reads += reads;
                 if *term < self.elected {
-                    let text = format!("reads in term {term}, and {} has a leader", self.elected);
+                    let text = format!(
+                        "lease read in term {term}, but term {} already has a leader",
+                        self.elected
+                    );
                     return Err(Finding::at(fact.host, text));
                 }
             }
@@ -160,7 +165,7 @@ impl Check for Exclusive {
 fn registry() -> Registry {
     let exclusive = CheckWord {
         word: "exclusive",
-        about: "Reads under a lease lie before the next election.",
+        about: "Lease reads happen before the next leader is elected.",
         claim: Claim::Always,
         make: |_| Ok(Box::new(Exclusive::default())),
     };
@@ -169,7 +174,7 @@ fn registry() -> Registry {
     Registry {
         nodes: vec![node(
             "leases",
-            "One group that leases.",
+            "One Raft group with lease reads.",
             raft_driver::PLANTS,
             store::EVENTS,
             Config::validate,
@@ -190,11 +195,11 @@ fn scenario(registry: &'static Registry, sets: &[(&str, &str)]) -> Arc<Scenario>
 }
 
 fn count(outcome: &Outcome, name: &str) -> u64 {
-    outcome.measure(name).unwrap_or_else(|| panic!("no measure {name}")).value
+    outcome.measure(name).unwrap_or_else(|| panic!("no metric {name}")).value
 }
 
 #[test]
-fn leases_exclude_each_other() {
+fn leases_are_mutually_exclusive() {
     let registry = leak(registry());
     let scenario = scenario(registry, &[]);
     for seed in 0..SEEDS {
@@ -205,9 +210,9 @@ fn leases_exclude_each_other() {
     }
 }
 
-/// Nobody is cut off or paused: what was proposed before the stop goes through, all of it.
+/// Without partitions or pauses, every proposal made before a stop succeeds.
 #[test]
-fn a_stop_in_calm_weather_loses_nothing() {
+fn graceful_stop_without_faults_loses_no_proposals() {
     let registry = leak(registry());
     let calm = [("fault.0.chance", "0%"), ("fault.1.chance", "0%")];
     let scenario = scenario(registry, &calm);
@@ -217,15 +222,15 @@ fn a_stop_in_calm_weather_loses_nothing() {
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);
         let here = count(&outcome, "stops");
         let ok = count(&outcome, "ok_at_stop");
-        assert_eq!(ok, here * AT_ONCE, "seed {seed}, of {here} stops");
+        assert_eq!(ok, here * AT_ONCE, "seed {seed}, {here} stops");
         stops += here;
     }
     assert!(stops >= SEEDS, "{stops} stops");
 }
 
-/// The net catches fish: a leader that keeps its lease while it hands over.
+/// Positive control: the check catches a leader that keeps its lease during a leadership transfer.
 #[test]
-fn a_lease_kept_through_a_hand_over_is_caught() {
+fn lease_kept_during_a_transfer_is_caught() {
     let registry = leak(registry());
     let scenario = scenario(registry, &[]);
     let caught = (0..SEEDS).any(|seed| {

@@ -1,4 +1,5 @@
-//! A sweep as a library call, on threads of this process: what its result may claim when the caller interferes.
+//! Tests sweeps run through the library API, on threads of this process, including their results
+//! when the caller stops them or panics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,10 +24,10 @@ fn config(test: &str, seeds: u64) -> SweepConfig {
 }
 
 #[test]
-fn threads_store_what_worker_processes_store() {
+fn threads_and_worker_processes_store_the_same_results() {
     let result = Sweep::new(&session(), config("threads", 40)).unwrap().run().unwrap();
     assert_eq!((result.exit_code(), result.tally.passed()), (exit::OK, 40));
-    assert!(result.tally.again > 0, "some seeds run twice");
+    assert!(result.tally.again > 0, "some seeds should run twice");
     let out = program::scratch("library_processes");
     program::json(&format!("sweep {SCENARIO} --seeds 0..40 --out {}", out.display()));
     let read = |path| std::fs::read_to_string(path).unwrap();
@@ -34,7 +35,7 @@ fn threads_store_what_worker_processes_store() {
 }
 
 #[test]
-fn a_stopped_sweep_does_not_pass_and_can_be_continued() {
+fn stopped_sweep_does_not_pass_and_can_be_resumed() {
     let session = session();
     let sweep = Sweep::new(&session, config("stopped", 100)).unwrap();
     let open = sweep.open().unwrap();
@@ -53,22 +54,22 @@ fn a_stopped_sweep_does_not_pass_and_can_be_continued() {
     assert_eq!((whole.exit_code(), whole.tally.seeds), (exit::OK, 100));
 }
 
-/// If the workers went on, this would run for days.
+/// If the workers kept running after the panic, this test would take days.
 #[test]
 #[should_panic(expected = "the observer fails")]
-fn a_panic_of_the_observer_ends_the_sweep() {
+fn observer_panic_ends_the_sweep() {
     let session = session();
     let sweep = Sweep::new(&session, config("panic", u64::MAX)).unwrap();
     let _ = sweep.open().unwrap().run(&|| false, |_| panic!("the observer fails"));
 }
 
 #[test]
-fn impossible_settings_are_refused() {
+fn invalid_settings_are_rejected() {
     let session = session();
     let refusal = |change: fn(&mut SweepConfig)| {
         let mut config = config("refused", 1);
         change(&mut config);
-        Sweep::new(&session, config).err().expect("it is refused").text
+        Sweep::new(&session, config).err().expect("the configuration is rejected").text
     };
     assert!(refusal(|config| config.shard.number = 0).contains("not a shard"));
     assert!(refusal(|config| config.seeds = Some(5..5)).contains("holds no seed"));
@@ -76,13 +77,14 @@ fn impossible_settings_are_refused() {
     assert!(timeout.contains("Isolation::Processes"), "{timeout}");
 }
 
-/// The `main` of this test program does not serve as a worker.
+/// The `main` of this test binary does not call `serve_if_worker`.
 #[test]
-fn worker_processes_without_their_entry_point_are_an_error_that_names_it() {
+fn missing_worker_entry_point_is_reported() {
     let mut config = config("unserved", 1);
     config.workers.isolation = Isolation::Processes;
     config.workers.jobs = 1;
-    // The test harness takes the worker's arguments for filters, and rejects this one before it runs any test.
+    // The test harness parses the worker's arguments as filters, and rejects this option before it
+    // runs any test.
     config.spec.coverage = true;
     let error = Sweep::new(&session(), config).unwrap().run().err().expect("no worker starts");
     assert!(error.text.contains("kernel::serve_if_worker"), "{error}");

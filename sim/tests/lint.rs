@@ -1,10 +1,11 @@
-//! The determinism contract of node code (`nodes/clippy.toml`) bites: a crate that does what it forbids, once
-//! per line, is told on every line what is wrong with it and what to use instead.
+//! Tests that clippy enforces the determinism rules for node code (`nodes/clippy.toml`). A crate
+//! with one banned call per line must get a warning on every line that gives the reason and the
+//! alternative.
 //!
-//! Tried is a sample of each kind of ban on the standard library and on tokio, in the version of Cargo.lock
-//! but with more features than any node has; bans on crates that are no dependency wait for the day they
-//! become one. That the contract reaches every node is a matter of where clippy looks: no crate below nodes/
-//! may have a contract of its own, and that of workloads/ is a link to the same file.
+//! The crate samples each kind of ban on the standard library and on tokio. It uses the tokio
+//! version in Cargo.lock, with more features than any node enables. Bans on crates that are not
+//! dependencies are not tested. For the rules to apply to every node, no crate under nodes/ may
+//! have its own clippy.toml, and the one in workloads/ must be a link to the same file.
 
 use std::fs;
 use std::process::Command;
@@ -24,7 +25,7 @@ tokio = { version = "1", default-features = false, features = ["rt", "sync", "ti
 [workspace]
 "#;
 
-/// A line of code, and the banned thing in it.
+/// Lines of code, each with the banned item that it uses.
 const CRIMES: [(&str, &str); 21] = [
     ("let _ = std::time::Instant::now();", "std::time::Instant::now"),
     ("let _ = std::time::SystemTime::now();", "std::time::SystemTime::now"),
@@ -40,7 +41,7 @@ const CRIMES: [(&str, &str); 21] = [
     ("let _ = std::hash::RandomState::new();", "std::hash::RandomState::new"),
     ("let _: Option<std::hash::RandomState> = None;", "std::hash::RandomState"),
     ("let _ = tokio::task::yield_now();", "tokio::task::yield_now"),
-    // One function under two names; clippy tells the one that it resolves.
+    // This function has two paths. Clippy reports the one that it resolves to.
     ("let _ = tokio::spawn(async {});", "tokio::task::spawn"),
     ("let _ = tokio::task::spawn_blocking(|| ());", "tokio::task::spawn_blocking"),
     ("let _ = tokio::sync::watch::channel(0u8);", "tokio::sync::watch::channel"),
@@ -51,7 +52,7 @@ const CRIMES: [(&str, &str); 21] = [
 ];
 
 #[test]
-fn every_crime_is_found_and_the_way_out_is_named() {
+fn every_banned_use_is_flagged_with_an_alternative() {
     let contract = fs::read_to_string(root().join("nodes/clippy.toml")).unwrap();
     let dir = scratch("lint");
     fs::write(dir.join("Cargo.toml"), MANIFEST).unwrap();
@@ -77,24 +78,30 @@ fn every_crime_is_found_and_the_way_out_is_named() {
         let texts = messages.iter().filter(here).map(|m| m["message"]["rendered"].as_str());
         let texts: Vec<&str> = texts.map(Option::unwrap_or_default).collect();
         let told = texts.iter().any(|t| t.contains(&format!("`{banned}`")) && t.contains(reason));
-        assert!(told, "{line} is not flagged for `{banned}`; told is\n{}", texts.concat());
+        assert!(told, "{line} is not flagged for `{banned}`; clippy reported:\n{}", texts.concat());
     }
 }
 
 #[test]
-fn no_node_has_a_contract_of_its_own() {
+fn no_node_overrides_the_determinism_rules() {
     for entry in fs::read_dir(root().join("nodes")).unwrap() {
         let path = entry.unwrap().path();
         for name in ["clippy.toml", ".clippy.toml"] {
             assert!(!path.join(name).exists(), "{}", path.join(name).display());
         }
     }
-    assert!(!root().join("nodes/.clippy.toml").exists(), "it would hide nodes/clippy.toml");
+    assert!(
+        !root().join("nodes/.clippy.toml").exists(),
+        "nodes/.clippy.toml would override nodes/clippy.toml"
+    );
 }
 
 #[test]
-fn workloads_are_under_the_same_contract() {
+fn workloads_use_the_same_determinism_rules() {
     let contract = |folder| fs::canonicalize(root().join(folder).join("clippy.toml")).unwrap();
     assert_eq!(contract("workloads"), contract("nodes"));
-    assert!(!root().join("workloads/.clippy.toml").exists(), "it would hide workloads/clippy.toml");
+    assert!(
+        !root().join("workloads/.clippy.toml").exists(),
+        "workloads/.clippy.toml would override workloads/clippy.toml"
+    );
 }

@@ -1,4 +1,5 @@
-//! Results that take too long for `sim/regenerate` say which commit produced them and how to renew them.
+//! Results that are too slow for a default `sim/regenerate` must record the commit that produced
+//! them and how to regenerate them.
 
 use std::fs;
 
@@ -12,7 +13,7 @@ fn has_stamp(text: &str) -> bool {
 }
 
 #[test]
-fn each_records_its_commit_and_its_command() {
+fn each_long_result_records_its_commit_and_command() {
     let mut unstamped = Vec::new();
     for (directory, extension) in
         [("results", ".md"), ("results/measured", ".md"), ("results/studies", ".txt")]

@@ -1,5 +1,6 @@
-//! Tests of the whole: the built program, and clusters in this process. One test program has them all, so
-//! that what they rest on is linked once, and both cores are busy until the last one is done.
+//! Integration tests of the `wavetank` binary and of in-process clusters. They share one test
+//! binary, so that the dependencies are linked once and both cores stay busy until the last test
+//! finishes.
 
 mod bench_table;
 mod branches;

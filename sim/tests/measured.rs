@@ -1,5 +1,6 @@
-//! Measured prices: every profile is a whole machine or a file of prices, a machine takes from such a file
-//! what it does not state, each value says which file it is from, and who misuses one is told so.
+//! Tests files of measured CPU costs. Every file in `sim/profiles` is either a complete profile or
+//! a cost file. A profile takes the costs that it does not set from its cost file, each value
+//! records its source file, and misusing a cost file is an error.
 
 use std::fs;
 
@@ -11,7 +12,7 @@ fn out(arguments: &[&str]) -> (i32, String, String) {
     (output.status.code().unwrap(), text(&output.stdout), text(&output.stderr))
 }
 
-/// A line of `show` under another profile.
+/// Returns the line for `key` that `show` prints with `profile` and the `overrides`.
 fn shown(profile: &str, more: &[&str], key: &str) -> String {
     let set = format!("profile={profile}");
     let mut arguments = vec!["show", "leader_crash", "--set", &set];
@@ -28,7 +29,7 @@ fn shown(profile: &str, more: &[&str], key: &str) -> String {
 }
 
 #[test]
-fn every_profile_is_a_machine_or_measured() {
+fn every_profile_file_is_a_profile_or_a_cost_file() {
     for entry in fs::read_dir(root().join("sim/profiles")).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         let name = name.strip_suffix(".toml").unwrap();
@@ -45,7 +46,7 @@ fn every_profile_is_a_machine_or_measured() {
 }
 
 #[test]
-fn values_say_which_file_they_are_from() {
+fn values_record_their_source_file() {
     let key = "profile.cost.crc32c.per_mb.value";
     let line = shown("chronik_localhost", &[], key);
     assert!(line.contains("sim/profiles/measured_x86.toml:"), "{line}");
@@ -53,7 +54,7 @@ fn values_say_which_file_they_are_from() {
     assert!(line.contains("sim/profiles/chronik_localhost.toml:"), "{line}");
     let line = shown("chronik_localhost", &["cost.crc32c.per_mb=1us"], key);
     assert_eq!(line, format!("{key} 1us --set"));
-    // Any machine can be given measured prices.
+    // Any profile can use measured costs.
     let line = shown("ssd_lan", &["measured=measured_x86"], key);
     assert!(line.contains("sim/profiles/measured_x86.toml:"), "{line}");
     let (code, _, err) =
@@ -62,7 +63,7 @@ fn values_say_which_file_they_are_from() {
 }
 
 #[test]
-fn profiles_and_kinds_of_work_are_explained() {
+fn profiles_and_cost_kinds_are_explained() {
     let (code, text, _) = out(&["explain", "chronik_localhost"]);
     assert!(code == 0 && text.contains("is that of `measured_x86`"), "{text}");
     assert!(text.contains("Measured by `calibrate`") && text.contains("memory_limit"), "{text}");
@@ -73,7 +74,7 @@ fn profiles_and_kinds_of_work_are_explained() {
 }
 
 #[test]
-fn calibrate_measures_optimised_code_only_and_writes_where_it_may() {
+fn calibrate_requires_a_release_build_and_a_valid_file_name() {
     let (code, _, err) = out(&["calibrate", "--rounds", "3"]);
     if cfg!(debug_assertions) {
         assert!(code == 64 && err.contains("needs a release build"), "{err}");

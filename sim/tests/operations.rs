@@ -1,5 +1,6 @@
-//! The words with which a night is told as it was: links by name, an operator's acts, other settings node by
-//! node, a state to start with, faults that follow from a measure. Each is seen by what it does to a run.
+//! Tests the scenario features for recreating an incident: named links, operator actions, rolling
+//! configuration changes, initial state, and faults triggered by a metric. Each test observes the
+//! feature's effect on a run.
 
 use std::fs;
 
@@ -7,7 +8,8 @@ use serde_json::Value;
 
 use crate::program::{refused, run, scratch, wavetank};
 
-/// Three stores and a writer, with more lines in `[cluster.config]` and behind the load; the file's path.
+/// Writes a scenario with three stores and a write workload, and returns its path. `config` is
+/// added to `[cluster.config]`, and `rest` follows the workload.
 fn scenario(name: &str, config: &str, rest: &str) -> String {
     let path = scratch(&format!("operations_{name}")).join("night.toml");
     let text = format!(
@@ -29,14 +31,14 @@ fn measure(run: &Value, name: &str) -> f64 {
     run["measures"][name].as_f64().unwrap_or_else(|| panic!("no {name} in {run}"))
 }
 
-/// A plan that was kept is the same run.
+/// Asserts that saving and replaying the scenario's plan gives the same run.
 fn replays(path: &str) {
     let kept = run(&format!("{path} --keep-plan {path}.plan.toml"));
     assert_eq!(run(&format!("{path} --plan {path}.plan.toml"))["digest"], kept["digest"]);
 }
 
 #[test]
-fn a_named_link_is_cut_and_no_other() {
+fn partition_affects_only_the_named_links() {
     let cuts = |name, between: &str| {
         let fault =
             format!("[[fault]]\nkind = 'network_partition'\nwhen = '1s'\nbetween = {between}");
@@ -53,7 +55,7 @@ fn a_named_link_is_cut_and_no_other() {
 }
 
 #[test]
-fn what_cannot_be_meant_is_refused_before_the_run() {
+fn invalid_scenarios_are_rejected_before_the_run() {
     for (lines, why) in [
         ("[[fault]]\nkind = 'link_slow'\nbetween = ['n1', 'n4']", "a host n1 to n3"),
         ("[[fault]]\nkind = 'link_slow'\nbetween = ['n1']", "two sides"),
@@ -73,7 +75,7 @@ fn what_cannot_be_meant_is_refused_before_the_run() {
 }
 
 #[test]
-fn a_fault_follows_from_a_measure_when_that_holds_and_not_before() {
+fn metric_trigger_fires_only_once_its_condition_holds() {
     let crash = "[[fault]]\nkind = 'crash'\nwhen = 'write_max > 300ms'\nlasts = '100ms'\n";
     let calm = run(&scenario("calm", "", crash));
     assert_eq!(calm["idle"][0]["text"], "write_max > 300ms never held");
@@ -82,13 +84,13 @@ fn a_fault_follows_from_a_measure_when_that_holds_and_not_before() {
     replays(&path);
     let plan = fs::read_to_string(format!("{path}.plan.toml")).unwrap();
     let stall = plan.find("disk_stall").unwrap();
-    let crash = plan.find("\"crash\"").expect("it struck");
+    let crash = plan.find("\"crash\"").expect("the crash fired");
     assert!(stall < crash, "{plan}");
 }
 
-/// A ring and a bridge draw their shape at the beginning and again at the end.
+/// Ring and bridge partitions sample their shape when they start, and again when they heal.
 #[test]
-fn a_cut_that_lasts_into_a_branch_heals_what_it_cut() {
+fn partition_that_lasts_into_a_branch_heals_the_same_links() {
     for kind in ["network_ring", "network_bridge"] {
         let path =
             scenario(kind, "", &format!("[[fault]]\nkind = '{kind}'\nwhen = '1s'\nlasts = '1s'"));
@@ -96,17 +98,20 @@ fn a_cut_that_lasts_into_a_branch_heals_what_it_cut() {
             let branch = format!("2500ms:{number}");
             let words = ["run", &path, "--branch", &branch, "--trace", "full", "--set", "hosts=5"];
             let page = String::from_utf8(wavetank(&words).stdout).unwrap();
-            // The story above it has some of its lines again.
+            // Skip the timeline, which repeats some lines of the trace.
             let whole = &page[page.find("digest").unwrap()..];
             let cut = whole.matches("no longer reaches").count();
             let healed = whole.matches(" reaches n").count();
-            assert!(cut > 0 && healed == 2 * cut, "{kind}: {cut} cuts among {healed} lines");
+            assert!(
+                cut > 0 && healed == 2 * cut,
+                "{kind}: {cut} of {healed} reachability lines are partitions"
+            );
         }
     }
 }
 
 #[test]
-fn an_upgrade_restarts_each_host_in_turn_with_its_settings() {
+fn upgrade_restarts_each_host_in_turn_with_new_settings() {
     let upgrade = |name, set: &str| {
         let fault = format!("[[fault]]\nkind = 'upgrade'\nevery = '1s'\ndown = '100ms'\n{set}");
         let path = scenario(name, "", &fault);
@@ -123,7 +128,7 @@ fn an_upgrade_restarts_each_host_in_turn_with_its_settings() {
 }
 
 #[test]
-fn an_operator_replaces_a_named_member_and_lets_it_lead() {
+fn operator_replaces_a_member_and_transfers_leadership_to_it() {
     let acts = "[[workload]]\nkind = 'operate'\nat = '1s'\nact = 'replace'\nmember = 'n1'\nby = 'n3'\n\
                 [[workload]]\nkind = 'operate'\nat = '3s'\nmember = 'n3'";
     let path = scenario("operate", "voters = 2", acts);
@@ -137,7 +142,7 @@ fn an_operator_replaces_a_named_member_and_lets_it_lead() {
 }
 
 #[test]
-fn a_run_starts_with_keys_that_nobody_wrote() {
+fn run_can_start_with_preloaded_keys() {
     let of = |name, keys: u64| {
         let config =
             format!("snapshot_every = 100\nstarts_with = {keys}\nstarts_with_value = '10KB'");
@@ -146,12 +151,15 @@ fn a_run_starts_with_keys_that_nobody_wrote() {
     let empty = of("empty", 0);
     let full = of("full", 2000);
     assert_eq!(full["verdict"], "pass");
-    assert!(measure(&full, "wal_bytes_max") < 2e6, "20 MB went through no log: {full}");
+    assert!(
+        measure(&full, "wal_bytes_max") < 2e6,
+        "the 20 MB of preloaded data should bypass the log: {full}"
+    );
     assert!(measure(&full, "snapshot_max") > 5.0 * measure(&empty, "snapshot_max"), "{full}");
 }
 
 #[test]
-fn a_load_that_comes_before_fills_the_log_and_is_not_measured() {
+fn warm_up_workload_fills_the_log_and_is_not_measured() {
     let before = "[[workload]]\nkind = 'kv_write'\ncount = 1000\nvalue = '2KB'\nbefore = 'on'";
     let plain = run(&scenario("plain", "", ""));
     let long = run(&scenario("before", "", before));
@@ -160,9 +168,10 @@ fn a_load_that_comes_before_fills_the_log_and_is_not_measured() {
     assert!(measure(&long, "wal_bytes_max") > measure(&plain, "wal_bytes_max") + 2e6, "{long}");
 }
 
-/// Whatever keeps a leader from committing, requests that clients have given up stay with it.
+/// While a leader cannot commit, for whatever reason, it accumulates requests that clients have
+/// abandoned.
 #[test]
-fn requests_that_nobody_waits_for_are_bounded() {
+fn abandoned_requests_are_bounded() {
     let storm = "[[fault]]\nkind = 'retry_storm'\nwithin = '5ms'\nshare = '100%'\nwhen = '3s'\n\
                  [check]\nalways = ['waiters_bounded(600)', 'linearizable', 'exactly_once']";
     for fault in [

@@ -1,4 +1,4 @@
-//! Stored failures name their build and scenario, and a replay says when either has changed.
+//! Stored failures record their build and scenario, and a replay warns if either has changed.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::program::{command, root, scratch};
 use crate::seeds;
 
-/// Fails in every seed.
+/// A scenario and injected bug that fail in every seed.
 const BUGGY: &str = "sim/tests/mixed.toml --plant log_never_compacted";
 const WARNING: &str = "warning: ";
 
@@ -26,7 +26,7 @@ fn parsed(stdout: &str) -> Value {
 }
 
 #[test]
-fn a_plan_replays_with_its_injected_bugs_and_settings() {
+fn plan_replays_with_its_injected_bugs_and_settings() {
     let dir = scratch("origins_plan");
     let options = "--set keep_entries=7 --interleaving 3 --mute read_fresh";
     let (code, first, _) =
@@ -53,7 +53,7 @@ fn a_plan_replays_with_its_injected_bugs_and_settings() {
 }
 
 #[test]
-fn a_failure_names_its_origin_in_every_form() {
+fn failure_records_its_origin_in_every_format() {
     let dir = scratch("origins_forms");
     let files = "--junit @/j.xml --markdown @/m.md --failed-seeds @/seeds --out @/out";
     let (_, lines, _) =
@@ -75,14 +75,14 @@ fn a_failure_names_its_origin_in_every_form() {
         &dir,
         "sweep sim/tests/mixed.toml --seeds-from @/seeds --junit @/j.xml --markdown @/m.md",
     );
-    assert_eq!(code, 0, "without the injected bug");
+    assert_eq!(code, 0, "the seeds should pass without the injected bug");
     assert!(
         [stderr, read("j.xml"), read("m.md")].iter().all(|text| text.contains("did not recur"))
     );
 }
 
 #[test]
-fn a_failure_of_another_build_does_not_pass_silently() {
+fn failure_from_another_build_does_not_pass_silently() {
     let dir = scratch("origins_other");
     for line in [
         "run swarm --seed 60 --recorded-by 0.1.0:02317c859070018c:46e935ed344169d2",
@@ -107,12 +107,16 @@ fn a_failure_of_another_build_does_not_pass_silently() {
     );
 
     let (code, _, stderr) = wavetank(&dir, &format!("run {BUGGY} --recorded-by 0.0.1:a:b"));
-    assert!(code == 1 && !stderr.contains(WARNING), "it recurred: {stderr}");
+    assert!(
+        code == 1 && !stderr.contains(WARNING),
+        "the failure recurred, so no warning is expected: {stderr}"
+    );
 }
 
-/// When the kept plan no longer tears the recovery, update mode replaces it with the plan of a seed that does.
+/// If the saved plan no longer causes a torn write during recovery, update mode replaces it with
+/// the plan of a seed that does.
 #[test]
-fn the_plan_of_the_torn_recovery_fails_only_with_the_old_recovery_in_some_seed() {
+fn torn_recovery_plan_fails_only_with_the_old_recovery_in_some_seed() {
     let dir = scratch("origins_torn");
     let plan = |seed: u64| format!("faults/plans/swarm_busy-kernel-{seed}.toml");
     let tears = |options: &str| {

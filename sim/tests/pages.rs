@@ -1,14 +1,14 @@
-//! The manual as tests read it: the README and every page of `sim/docs`, and whether what a page shows of a
-//! run is what that run prints. Update mode renews what a page shows.
+//! Reads the manual (the README and every page in `sim/docs`), and checks that the output shown on
+//! a page matches what the command prints. Update mode regenerates the output shown.
 
 use std::fs;
 use std::path::Path;
 
 use crate::{excerpt, update};
 
-/// The text of every page, by name.
+/// Returns the path and text of every page.
 pub fn all(root: &Path) -> Vec<(String, String)> {
-    let pages = fs::read_dir(root.join("sim/docs")).expect("there is a manual");
+    let pages = fs::read_dir(root.join("sim/docs")).expect("sim/docs exists");
     let mut paths: Vec<_> = pages.map(|page| page.expect("a page").path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
     paths.push(root.join("README.md"));
@@ -17,7 +17,7 @@ pub fn all(root: &Path) -> Vec<(String, String)> {
     paths.iter().map(|path| (path.display().to_string(), text(path))).collect()
 }
 
-/// The blocks of code in that language.
+/// Returns the code blocks of `page` that are in `language`.
 pub fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     let begin = format!("```{language}\n");
     page.split(&begin).skip(1).filter_map(|rest| rest.split("```").next()).collect()
@@ -32,7 +32,7 @@ pub struct Transcript {
     shown: String,
 }
 
-/// The transcripts whose command line begins with `program`.
+/// Returns the transcripts whose command line begins with `program`.
 pub fn transcripts(root: &Path, program: &'static str) -> Vec<Transcript> {
     let mut found = Vec::new();
     for (page, text) in all(root) {
@@ -51,7 +51,8 @@ pub fn transcripts(root: &Path, program: &'static str) -> Vec<Transcript> {
 }
 
 impl Transcript {
-    /// Asserts that the page shows an excerpt of `printed`. Update mode renews one that is out of date.
+    /// Asserts that the page shows an excerpt of `printed`. Update mode regenerates an outdated
+    /// excerpt.
     pub fn check(&self, printed: &str) {
         update::require_marker("golden");
         let Transcript { page, program, arguments, shown } = self;

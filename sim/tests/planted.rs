@@ -1,18 +1,20 @@
-//! Tests an injected bug (a plant): runs seeds of a scenario from 0 on, until the check that should catch it fires.
-//! No other check may fire, except those named as its consequences, and the same seeds must pass without the bug.
-//! One seed must also isolate the check: it fires with the related checks muted, and the seed passes once it is
-//! muted too. Not every seed can do that, because a muted run continues and may hit other consequences of the bug,
-//! and ends sooner if an `eventually` check is muted.
+//! Tests an injected bug by running seeds of a scenario, starting at 0, until the check that should
+//! catch it fails. No other check may fail, except those listed as its consequences, and the same
+//! seeds must pass without the bug. One seed must also isolate the check: the check fails with the
+//! related checks muted, and the seed passes once it is muted too. Not every seed can do that,
+//! because a muted run continues and may hit other consequences of the bug, and ends sooner if an
+//! `eventually` check is muted.
 //!
-//! At least one seed in `limit` must catch the bug. A search that finds none in `limit` seeds must find two in
-//! twice as many, and so on, which distinguishes bad luck from a weaker scenario.
+//! At least one seed in `limit` must catch the bug. A search that finds none in `limit` seeds must
+//! find two in twice as many, and so on, which distinguishes bad luck from a weaker scenario.
 //!
-//! `sim/regenerate` records in `seeds.txt` a seed that isolates each check. A normal run tests that seed, and
-//! searches only if it misses. With `WAVETANK_SEARCH_PLANTS=1`, as in `.ci/run --full`, every plant is searched for.
+//! `sim/regenerate` records in `seeds.txt` a seed that isolates each check. A normal run tests that
+//! seed, and searches only if it misses the bug. With `WAVETANK_SEARCH_PLANTS=1`, as in
+//! `.ci/run --full`, it always searches.
 //!
-//! Two things cannot be had of every plant, and it says so. A node that stops over what the defect did to it
-//! is reported by the kernel, and nobody can mute that. And where another check sees the same defect at an
-//! earlier event, it is muted while the plant is sought, and must see it when it is not.
+//! A test case can declare two exceptions. If the bug can stop a node, the kernel reports that, and
+//! the report cannot be muted. If another check detects the bug at an earlier event, that check is
+//! muted during the search, and must fail when it is not muted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -22,14 +24,14 @@ use serde_json::Value;
 
 use crate::{program, seeds, update};
 
-/// Seeds that are tried at once.
+/// The number of seeds in each step of a search.
 const AT_ONCE: u64 = 4;
-/// A search gives up after this many times its limit.
+/// A search gives up after `limit` times this many seeds.
 const ROUNDS: u64 = 5;
-/// What reports a node that stops.
+/// The check name under which a stopped node is reported.
 const KERNEL: &str = "kernel";
 
-/// What follows once logs or states differ, for whoever goes on for long enough.
+/// The checks that may eventually fail once logs or states have diverged.
 pub const DIVERGED: &[&str] = &[
     "acked_durable",
     "commit_monotonic",
@@ -43,7 +45,8 @@ pub const DIVERGED: &[&str] = &[
     "state_machine_safety",
 ];
 
-/// A defect, the check that is there for it, where it is sought, and among how many seeds at most.
+/// A test case: an injected bug, the check that must catch it, the scenario to run, and the
+/// required rate (one seed in `limit`).
 #[derive(Clone, Copy)]
 pub struct Plant {
     pub word: &'static str,
@@ -55,7 +58,7 @@ pub struct Plant {
     limit: u64,
 }
 
-/// A plant that trips its check and nothing else.
+/// Creates a test case for an injected bug that fails `check` and no other check.
 pub const fn plant(
     word: &'static str,
     check: &'static str,
@@ -65,29 +68,30 @@ pub const fn plant(
     Plant { word, check, then: &[], first: &[], stops_a_node: false, scenario, limit }
 }
 
-/// Which checks seeds of a sweep tripped.
+/// Runs a sweep and returns the failed checks of each failing seed.
 pub fn tripped_by_seed(test: &str, line: &str) -> BTreeMap<u64, BTreeSet<String>> {
     let out = program::scratch(&format!("plants_{test}"));
     let runs = program::json(&format!("sweep {line} --out {}", out.display()));
     failures(runs)
 }
 
-/// The checks that each failed run tripped, by seed.
+/// Returns the failed checks of each failing run, by seed.
 fn failures(runs: impl IntoIterator<Item = Value>) -> BTreeMap<u64, BTreeSet<String>> {
     let failed = runs.into_iter().filter(|o| o["verdict"] == "fail");
     let checks = |o: &Value| {
         let violations = o["violations"].as_array().expect("a list").iter();
-        violations.map(|v| v["check"].as_str().expect("a word").to_string()).collect()
+        violations.map(|v| v["check"].as_str().expect("a check name").to_string()).collect()
     };
     failed.map(|o| (o["seed"].as_u64().expect("a number"), checks(&o))).collect()
 }
 
-/// Runs the seeds one by one. A sweep would also replay the kept plans and run each failing seed twice.
+/// Runs the seeds one by one. A sweep would also replay the saved plans and run each failing seed
+/// twice.
 fn run_each(line: &str, seeds: impl IntoIterator<Item = u64>) -> BTreeMap<u64, BTreeSet<String>> {
     failures(seeds.into_iter().map(|seed| program::run(&format!("{line} --seed {seed}"))))
 }
 
-/// All checks that seeds of a sweep tripped.
+/// Runs a sweep and returns all checks that failed in any seed.
 pub fn tripped(test: &str, line: &str) -> BTreeSet<String> {
     tripped_by_seed(test, line).into_values().flatten().collect()
 }
@@ -97,22 +101,23 @@ pub fn only(check: &str) -> BTreeSet<String> {
 }
 
 impl Plant {
-    /// The same plant, which may trip these as well.
+    /// Allows the bug to fail the checks in `consequences` as well.
     pub const fn then(self, then: &'static [&'static str]) -> Plant {
         Plant { then, ..self }
     }
 
-    /// The same plant, which these see as well, and sooner.
+    /// Declares checks that detect the bug earlier than its own check does.
     pub const fn first_seen_by(self, first: &'static [&'static str]) -> Plant {
         Plant { first, ..self }
     }
 
-    /// The same plant, over which a node may give up.
+    /// Allows the bug to stop a node.
     pub const fn stops_a_node(self) -> Plant {
         Plant { stops_a_node: true, ..self }
     }
 
-    /// What the seeds trip with these checks muted. A node that may give up is no news.
+    /// Runs `seeds` with the `muted` checks, and returns the failed checks by seed. Ignores a
+    /// stopped node if the case allows it.
     fn run(
         &self,
         seeds: impl IntoIterator<Item = u64>,
@@ -134,24 +139,31 @@ impl Plant {
         format!("plant/{}/{}/{scenario}", self.word, self.check)
     }
 
-    /// Runs `seeds`, and returns those in which the plant's check fires.
+    /// Runs `seeds`, and returns those in which the bug's check fails.
     fn catching(&self, seeds: impl IntoIterator<Item = u64>) -> Vec<u64> {
         let Plant { word, check, then, first, scenario, .. } = self;
         let caught = self.run(seeds, &first.iter().copied().collect());
         let named = |c: &String| c == check || then.contains(&c.as_str());
-        assert!(caught.values().flatten().all(named), "{caught:?} by {word} in {scenario}");
+        assert!(
+            caught.values().flatten().all(named),
+            "{caught:?} includes checks that {word} should not fail in {scenario}"
+        );
         let catching: Vec<u64> =
             caught.keys().copied().filter(|seed| caught[seed].contains(*check)).collect();
         if let Some(&seed) = catching.first().filter(|_| !first.is_empty()) {
             let sooner = self.run([seed], &BTreeSet::new());
             let named = |c: &String| first.contains(&c.as_str()) || named(c);
-            assert!(!sooner.is_empty(), "{word}: seed {seed} with nothing muted");
-            assert!(sooner.values().flatten().all(named), "{sooner:?} by {word}");
+            assert!(!sooner.is_empty(), "{word}: seed {seed} should fail with no check muted");
+            assert!(
+                sooner.values().flatten().all(named),
+                "{sooner:?} includes checks that {word} should not fail"
+            );
         }
         catching
     }
 
-    /// Whether only the plant's check fires in `seed` with the related checks muted, and none once it is muted too.
+    /// Returns whether only the bug's check fails in `seed` with the related checks muted, and none
+    /// once it is muted too.
     fn isolates_its_check(&self, seed: u64) -> bool {
         let Plant { check, then, first, .. } = self;
         // The report of a stopped node cannot be muted.
@@ -167,7 +179,8 @@ impl Plant {
         self.run([seed], &muted).is_empty()
     }
 
-    /// Asserts that the plant is caught, at the recorded seed or by a search. Returns the seeds that were tried.
+    /// Asserts that the bug is caught, at the recorded seed or by a search. Returns the seeds that
+    /// were tried.
     fn assert_caught(&self) -> Range<u64> {
         let must_search = update::enabled() || std::env::var_os("WAVETANK_SEARCH_PLANTS").is_some();
         if let Some(seed) = seeds::lookup(&self.seed_name()).filter(|_| !must_search)
@@ -179,7 +192,8 @@ impl Plant {
         self.search()
     }
 
-    /// Tries seeds from 0 on, until the catches are frequent enough and one of them isolates the check.
+    /// Tries seeds starting at 0, until the bug is caught often enough and one seed isolates the
+    /// check.
     fn search(&self) -> Range<u64> {
         let Plant { word, check, scenario, limit, .. } = self;
         let budget = ROUNDS * limit;
@@ -203,16 +217,18 @@ impl Plant {
     }
 }
 
-/// Asserts that `seeds` pass without a plant. Each seed runs in the first test that asks for it.
+/// Asserts that `seeds` pass without an injected bug. Each seed runs only in the first test that
+/// requests it.
 fn assert_sound(scenario: &'static str, seeds: Range<u64>) {
     static CLAIMED: Mutex<BTreeSet<(&str, u64)>> = Mutex::new(BTreeSet::new());
     let unclaimed = seeds.filter(|seed| CLAIMED.lock().unwrap().insert((scenario, *seed)));
     let failed = run_each(scenario, unclaimed);
-    assert!(failed.is_empty(), "{scenario} without a plant: {failed:?}");
+    assert!(failed.is_empty(), "{scenario} fails without an injected bug: {failed:?}");
 }
 
-/// Every plant is caught by its check, and escapes without it; the same seeds without it are sound. What
-/// the kernel alone reports escapes nobody.
+/// Asserts that each bug is caught by its check and goes undetected without it, and that the same
+/// seeds pass without the bug. Bugs that only the kernel reports are always detected, because the
+/// kernel cannot be muted.
 pub fn all_are_caught(plants: &[Plant]) {
     update::require_marker("plants");
     for plant in plants {

@@ -1,13 +1,13 @@
-//! The net catches fish: each planted defect trips the check that is there for it, and `planted.rs` says what
-//! that means. Here are the defects of votes, syncs, sessions and leases; the other tables lie in the files
-//! beside this one, by where the mistake is made. `swarm` needs no help for most. The others have scenarios
-//! of their own, made for the kind of trouble that brings them out: leaders that come and go under leases,
-//! clients that do not know who leads. Some go further and set when faults strike: a voter loses power just
-//! when it has voted, or restarts while two nodes lose each other in turn, or a leader's disk lags. A setting
-//! can be a defect too: a lease must allow for how far clocks run apart.
+//! Tests that each injected bug is caught by its check, as defined in `planted.rs`. This file
+//! covers votes, fsync, sessions and leases. The `plants_*.rs` files cover the other components.
 //!
-//! Every defect there is stands in a table, and so does every check that a sound node never trips, but for
-//! those that are named here with the reason.
+//! `swarm` catches most bugs. The others have dedicated scenarios, such as frequent leader changes
+//! under leases, or clients that do not know the leader. Some also time their faults: a voter loses
+//! power just after voting, a voter restarts while two nodes are partitioned in turn, or the
+//! leader's disk lags. A setting can be a bug too: a lease must allow for clock drift.
+//!
+//! Every injected bug must appear in a table. So must every check that a correct node never fails,
+//! except for those listed in the last test with a reason.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ const MIXED: &str = "sim/tests/mixed.toml";
 const VOTERS: &str = "sim/tests/forgotten_votes.toml";
 const LAGS: &str = "sim/tests/leader_disk_lags.toml";
 
-/// What leaves before the disk has it.
+/// Bugs that send a message or act on data before it is durable.
 const SYNCS: &[Plant] = &[
     plant("ack_before_fsync", "fsync_before_ack", SWARM, 20).stops_a_node(),
     plant("vote_before_fsync", "one_vote_per_term", VOTERS, 100),
@@ -35,7 +35,7 @@ const SYNCS: &[Plant] = &[
     plant("compact_before_snapshot_durable", "kernel", SWARM, 10),
 ];
 
-/// A leader's own entries that count too early are lost to whoever leads next.
+/// If a leader counts its own entries before they are durable, the next leader may lack them.
 const DISK_LAGS: &[Plant] = &[
     plant("own_log_before_fsync", "leader_completeness", LAGS, 20).then(DIVERGED),
     plant("own_log_before_fsync", "acked_durable", LAGS, 20).first_seen_by(&[
@@ -47,19 +47,19 @@ const DISK_LAGS: &[Plant] = &[
     ]),
 ];
 
-/// What is done twice, or not at all.
+/// Bugs that apply a command twice, or not at all.
 const SESSIONS: &[Plant] = &[
-    // A command that is done twice may also be one that no order of operations explains.
+    // A command that is applied twice may also make the history non-linearizable.
     plant("session_forgotten", "exactly_once", SWARM, 50).then(&["linearizable"]),
     plant("session_not_in_snapshot", "exactly_once", SWARM, 100).then(&["state_machine_safety"]),
 ];
 
-/// What a client is told before it is so.
+/// Bugs that acknowledge a batch before it is applied.
 const BATCHES: &[Plant] =
     &[plant("batch_acked_before_applied", "acked_durable", "sim/tests/stored.toml", 20)
         .then(DIVERGED)];
 
-/// Who may read without asking.
+/// Bugs in deciding when a leader may serve reads without a quorum.
 const LEASES: &[Plant] = &[
     plant("lease_from_ack", "lease_exclusive", MIXED, 100),
     plant("lease_survives_transfer", "lease_exclusive", MIXED, 40),
@@ -72,41 +72,42 @@ const LEASES: &[Plant] = &[
 ];
 
 #[test]
-fn votes_and_entries_that_the_disk_does_not_have() {
+fn fsync_bugs_are_caught() {
     all_are_caught(SYNCS);
 }
 
 #[test]
-fn a_leader_whose_disk_lags() {
+fn leader_disk_bugs_are_caught() {
     all_are_caught(DISK_LAGS);
 }
 
 #[test]
-fn sessions() {
+fn session_bugs_are_caught() {
     all_are_caught(SESSIONS);
 }
 
 #[test]
-fn batches() {
+fn batch_bugs_are_caught() {
     all_are_caught(BATCHES);
 }
 
 #[test]
-fn leases_and_leaders_that_come_and_go() {
+fn lease_bugs_are_caught() {
     all_are_caught(LEASES);
 }
 
-/// The same seeds under a bound that covers the drift and under one that does not.
+/// Runs the same seeds with a `lease_drift` that covers the clock drift, and with one that does
+/// not.
 #[test]
-fn a_lease_that_does_not_allow_for_drift() {
+fn lease_without_drift_allowance_is_caught() {
     let here = "sim/tests/drifting_leader.toml --seeds 0..20";
     let tripped = |line: &str| tripped("drifting_leader", line);
-    assert!(tripped(here).is_empty(), "a bound that covers the drift suffices");
+    assert!(tripped(here).is_empty(), "no check should fail if `lease_drift` covers the drift");
     let too_small = tripped(&format!("{here} --set lease_drift=0%"));
     assert_eq!(too_small, only("lease_exclusive"));
 }
 
-/// Every table.
+/// Returns the test cases of all tables.
 fn tables() -> impl Iterator<Item = &'static Plant> {
     let own = [SYNCS, DISK_LAGS, SESSIONS, BATCHES, LEASES];
     let raft = plants_raft::TABLES;
@@ -124,7 +125,7 @@ fn tables() -> impl Iterator<Item = &'static Plant> {
 }
 
 #[test]
-fn every_defect_is_sought() {
+fn every_injected_bug_has_a_test_case() {
     let there = store::PLANTS.iter().chain(broker::PLANTS).chain(grid::PLANTS);
     let there = there.map(|(word, _)| *word);
     let there: BTreeSet<&str> = there.filter(|word| !word.starts_with("neutral_")).collect();
@@ -133,16 +134,18 @@ fn every_defect_is_sought() {
 }
 
 #[test]
-fn every_check_has_a_defect_that_trips_it() {
+fn every_check_catches_some_injected_bug() {
     let must_hold = |claim| matches!(claim, Claim::Always | Claim::Eventually);
     let checks = checks::words().into_iter().filter(|check| must_hold(check.claim));
     let checks: BTreeSet<&str> = checks.map(|check| check.word).collect();
     let mut tripped: BTreeSet<&str> = tables().map(|plant| plant.check).collect();
-    // It judges the figures of clients; no defect of a node makes them count wrongly.
+    // `littles_law` checks the clients' own metrics, which no bug in a node can make inconsistent.
     tripped.insert("littles_law");
-    // A client's command fails it, not a node: `programs::a_command_has_to_succeed_in_the_end`.
+    // A client's command fails this check, not a node. See
+    // `programs::command_must_succeed_after_the_heal`.
     tripped.insert("command_succeeds");
-    // A server's lost update trips it: `clients::transactions_are_checked_at_the_chosen_level`.
+    // A server's lost update fails this check. See
+    // `clients::transactions_are_checked_at_the_chosen_level`.
     tripped.insert("consistent");
     tripped.remove("kernel");
     assert_eq!(tripped, checks);

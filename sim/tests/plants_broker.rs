@@ -1,8 +1,8 @@
-//! Defects of brokers, each with the claim about partitions that is there for it. The ordinary swarm of
-//! brokers brings most of them out, for under faults epochs end, replicas lag and batches come again all the
-//! time; nearly every claim is about what brokers recorded when it began to hold, so a defect shows before
-//! anything is lost by it. What it comes to in the end is shown once more, with the claims that see it
-//! sooner muted: records that were acknowledged are gone, and consumers see less than they saw.
+//! Injected bugs in the broker, each with the invariant that must catch it. The standard broker
+//! swarm exposes most of them, because its faults constantly end leader epochs, make replicas lag
+//! and cause batches to be retried. Most invariants are checked on the events that brokers emit, so
+//! they catch a bug before any data is lost. Some bugs are tested again with those checks muted, to
+//! show the eventual damage: acknowledged records are lost, and the high watermark moves backwards.
 
 use crate::planted::{Plant, all_are_caught, plant};
 
@@ -15,10 +15,10 @@ const SPEAKER: &str = "sim/tests/emptied_speaker.toml";
 const READERS: &str = "sim/tests/readers.toml";
 const BRIEF: &str = "sim/tests/brief_logs.toml";
 
-/// What sees at once that a replica in sync lacks something.
+/// The checks that immediately detect an in-sync replica with missing records.
 const LACKS: &[&str] = &["consumer_below_high_watermark", "isr_rules"];
-/// What follows once such a replica leads, for whoever goes on for long enough. A group whose offset the log
-/// does not reach any more begins anew, and commits less.
+/// The checks that may eventually fail once an incomplete replica becomes leader. A group whose
+/// offset is past the end of the log resets it, and commits a lower offset.
 const LOST: &[&str] = &[
     "acked_never_lost",
     "commits_never_lost",
@@ -30,7 +30,7 @@ const LOST: &[&str] = &[
     "offsets_unique_and_gapless",
     "replicas_equal_below_high_watermark",
 ];
-/// What sees a loss sooner than who reads back.
+/// The checks that detect lost records before clients read them back.
 const SOONER: &[&str] = &[
     "consumer_below_high_watermark",
     "high_watermark_monotonic",
@@ -40,7 +40,7 @@ const SOONER: &[&str] = &[
     "replicas_equal_below_high_watermark",
 ];
 
-/// Who has what, and who says so too early.
+/// Bugs in ISR tracking, and premature acknowledgements.
 const REPLICAS: &[Plant] = &[
     plant("acked_at_write", "consumer_below_high_watermark", SWARM, 10).then(LOST),
     plant("all_means_min_isr", "isr_rules", SWARM, 10).then(LOST),
@@ -52,7 +52,7 @@ const REPLICAS: &[Plant] = &[
     plant("joins_isr_early", "isr_rules", SWARM, 10).then(LOST),
 ];
 
-/// What a loss comes to in the end.
+/// Bugs tested for the data loss that they eventually cause.
 const LOSSES: &[Plant] = &[
     plant("acked_at_write", "acked_never_lost", POWER, 20)
         .then(&["idempotent_once"])
@@ -62,8 +62,8 @@ const LOSSES: &[Plant] = &[
         .first_seen_by(LACKS),
 ];
 
-/// Who comes back with less than it had, or with nothing. What a harmed disk lost is held against nobody,
-/// but that it is made up for.
+/// Bugs in handling a broker that restarts with a damaged or empty disk. Losing that disk's data is
+/// not a violation, but failing to compensate for the loss is.
 const HARMED: &[Plant] = &[
     plant("rests_unmarked", "acked_never_lost", RESTED, 40).then(LOST),
     plant("emptied_in_sync", "acked_never_lost", EMPTIED, 10).then(LOST),
@@ -71,7 +71,7 @@ const HARMED: &[Plant] = &[
     plant("registration_unchecked", "acked_never_lost", SPEAKER, 10).then(LOST),
 ];
 
-/// Who leads, and what logs hold of whom.
+/// Bugs in leader epochs and log truncation.
 const EPOCHS: &[Plant] = &[
     plant("truncates_to_watermark", "replicas_equal_below_high_watermark", SWARM, 20).then(LOST),
     plant("epoch_unchecked", "replicas_equal_below_high_watermark", SWARM, 60).then(LOST),
@@ -82,19 +82,22 @@ const EPOCHS: &[Plant] = &[
     plant("wait_outlives_epoch", "no_ack_after_epoch_end", SWARM, 60).then(&["isr_rules"]),
 ];
 
-/// What came again.
+/// Bugs in deduplicating retried batches.
 const PRODUCERS: &[Plant] = &[
     plant("window_of_one", "idempotent_once", SWARM, 10),
-    // A new leader that knows nothing takes a later batch first, and holds the earlier one for known then.
+    // A new leader without producer state accepts a later batch first, and then treats the earlier
+    // one as a duplicate.
     plant("producers_not_rebuilt", "idempotent_once", SWARM, 20).then(&["acked_never_lost"]),
-    // A batch that is taken for another producer's duplicate is acknowledged at that one's offset.
+    // A batch that is mistaken for another producer's duplicate is acknowledged with the offset of
+    // that producer's batch.
     plant("producer_id_reused", "idempotent_once", SWARM, 60)
         .then(&["acked_never_lost", "offsets_unique_and_gapless"]),
 ];
 
-/// What consumers that read together see of each other.
+/// Bugs in consumer groups.
 const GROUPS: &[Plant] = &[
-    // What is nobody's part is never read, and two who read the same commit each other's offsets away.
+    // Unassigned partitions are never read, and two members with the same partition overwrite each
+    // other's offsets.
     plant("part_of_leader", "one_owner_per_generation", READERS, 2)
         .then(&["commits_never_lost", "group_settles"]),
     plant("old_generation_commits", "old_generation_fenced", READERS, 4)
@@ -105,42 +108,42 @@ const GROUPS: &[Plant] = &[
     plant("silence_ignored", "group_settles", READERS, 10),
 ];
 
-/// What is deleted on purpose.
+/// Bugs in retention.
 const DELETED: &[Plant] = &[
     plant("deleted_too_early", "deleted_stays_deleted", BRIEF, 20).then(LOST),
     plant("deleted_comes_back", "deleted_stays_deleted", BRIEF, 40),
 ];
 
-/// Every table.
+/// All tables of broker bugs.
 pub const TABLES: [&[Plant]; 7] = [REPLICAS, LOSSES, HARMED, EPOCHS, PRODUCERS, GROUPS, DELETED];
 
 #[test]
-fn replicas_in_sync() {
+fn replication_bugs_are_caught() {
     all_are_caught(REPLICAS);
 }
 
 #[test]
-fn losses() {
+fn data_loss_bugs_are_caught() {
     all_are_caught(LOSSES);
     all_are_caught(HARMED);
 }
 
 #[test]
-fn beginnings_of_logs() {
+fn retention_bugs_are_caught() {
     all_are_caught(DELETED);
 }
 
 #[test]
-fn leaders_and_their_epochs() {
+fn leader_epoch_bugs_are_caught() {
     all_are_caught(EPOCHS);
 }
 
 #[test]
-fn consumer_groups() {
+fn consumer_group_bugs_are_caught() {
     all_are_caught(GROUPS);
 }
 
 #[test]
-fn idempotent_producers() {
+fn idempotent_producer_bugs_are_caught() {
     all_are_caught(PRODUCERS);
 }

@@ -1,11 +1,11 @@
-//! Defects of the grid, each with the claim that is there for it. One scenario brings nearly all of them
-//! out: a table whose memory is always full of dirty pages, and commands that are given up early and sent
-//! again.
+//! Injected bugs in the grid, each with the invariant that must catch it. One scenario exposes
+//! nearly all of them: its table's memory is always full of dirty pages, and commands time out
+//! early and are retried.
 
 use crate::planted::{Plant, all_are_caught, plant};
 
 const SMALL: &str = "sim/tests/grid.toml";
-/// Nodes that are silent for a while and still primary.
+/// A scenario in which nodes pause while they are still primary.
 const PAUSED: &str = "sim/tests/grid_paused.toml";
 
 pub const TABLES: &[Plant] = &[
@@ -20,6 +20,6 @@ pub const TABLES: &[Plant] = &[
 ];
 
 #[test]
-fn tables_and_their_memory() {
+fn grid_bugs_are_caught() {
     all_are_caught(TABLES);
 }

@@ -1,10 +1,11 @@
-//! Plants that cost no promise but the service: each trips the check that is there for it. The scenarios lie
-//! beside this file and are made for the trouble that brings them out: leaders that die, leaders that reach
-//! nobody, followers that vanish, delays that are nobody's failure.
+//! Injected bugs that affect availability but not safety, each with the check that must catch it.
+//! Their scenarios use the faults that expose them: crashed leaders, isolated leaders, unreachable
+//! followers, and delays without any failure.
 
 use crate::planted::{Plant, all_are_caught, plant};
 
-/// Nobody leads, too many wait, too much waits.
+/// Bugs that leave the cluster without a leader, or let waiting requests or in-flight data grow
+/// without bound.
 pub const SERVICE: &[Plant] = &[
     plant("vote_withheld", "leader_within", "sim/tests/withheld_votes.toml", 10)
         .then(&["converged"]),
@@ -15,6 +16,6 @@ pub const SERVICE: &[Plant] = &[
 ];
 
 #[test]
-fn a_cluster_that_keeps_every_promise_and_serves_nobody() {
+fn availability_bugs_are_caught() {
     all_are_caught(SERVICE);
 }

@@ -1,12 +1,13 @@
-//! Defects of the store that a whole history shows: a comparison that is not made, a delete that is not done
-//! and a read of a node that lags. Only `linearizable` sees the first. The others `read_fresh` sees as well,
-//! as soon as the answer comes, and what is read back at the end shows a delete that was not done.
+//! Injected bugs in the store that are visible in the client history: a compare-and-swap that does
+//! not compare, a delete that is not applied, and a read from a lagging node. Only `linearizable`
+//! detects the first. `read_fresh` also detects the other two, as soon as the response arrives, and
+//! the final read-back reveals the missed delete.
 
 use crate::planted::{Plant, all_are_caught, plant};
 
 const HERE: &str = "sim/tests/judged.toml";
 
-/// What no order of the operations explains.
+/// Bugs that make the history non-linearizable.
 pub const UNORDERED: &[Plant] = &[
     plant("cas_blind", "linearizable", HERE, 10),
     plant("delete_forgotten", "linearizable", HERE, 10)
@@ -15,6 +16,6 @@ pub const UNORDERED: &[Plant] = &[
 ];
 
 #[test]
-fn histories_that_have_no_order() {
+fn linearizability_bugs_are_caught() {
     all_are_caught(UNORDERED);
 }

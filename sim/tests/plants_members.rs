@@ -1,12 +1,13 @@
-//! Defects of changes of members. Two checks name the cause, and what the defect does to elections, logs and
-//! leases follows, or does not for many seeds: it is sought on its own, with those two muted.
+//! Injected bugs in membership changes. Two checks detect the root cause. The effects on elections,
+//! logs and leases follow only in some seeds, so they are tested separately with those two checks
+//! muted.
 
 use crate::planted::{Plant, all_are_caught, plant};
 
 const HERE: &str = "sim/tests/members.toml";
-/// What names the cause.
+/// The checks that detect the root cause.
 const CAUSES: &[&str] = &["config_agreed", "one_change_at_a_time"];
-/// What a majority that is none leads to.
+/// The checks that may fail once a node uses an invalid quorum.
 const WRONG: &[&str] = &[
     "config_agreed",
     "election_safety",
@@ -21,7 +22,7 @@ const WRONG: &[&str] = &[
     "state_machine_safety",
 ];
 
-/// Changes that are not made as they must be.
+/// Bugs that apply a membership change incorrectly.
 pub const CHANGES: &[Plant] = &[
     plant("config_applied_when_appended", "config_agreed", HERE, 10).then(WRONG),
     plant("second_change_while_pending", "one_change_at_a_time", HERE, 20).then(WRONG),
@@ -30,7 +31,7 @@ pub const CHANGES: &[Plant] = &[
     plant("learner_counts", "leader_completeness", HERE, 200).then(WRONG),
 ];
 
-/// What comes of them.
+/// Membership bugs tested for their effects, with the root cause checks muted.
 const CONSEQUENCES: &[Plant] = &[
     plant("config_applied_when_appended", "leader_completeness", HERE, 200)
         .first_seen_by(CAUSES)
@@ -39,11 +40,11 @@ const CONSEQUENCES: &[Plant] = &[
 ];
 
 #[test]
-fn changes_of_members() {
+fn membership_change_bugs_are_caught() {
     all_are_caught(CHANGES);
 }
 
 #[test]
-fn majorities_that_are_none() {
+fn effects_of_invalid_quorums_are_caught() {
     all_are_caught(CONSEQUENCES);
 }

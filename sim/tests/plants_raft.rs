@@ -1,10 +1,11 @@
-//! The mistakes of a consensus that is written from the paper, each caught by the check that is there for
-//! it: votes and terms, logs and commits, what is applied, snapshots, reads of a new leader. `plants.rs` has
-//! those of syncs, leases and sessions, and `planted.rs` says what being caught means. Most need nothing but
-//! `swarm`. Elections that several contest, followers that are cut off just when they are sent a snapshot,
-//! and leaders that know less than their clients have scenarios beside this file.
+//! Typical bugs in a Raft implementation written from the paper, each with the check that must
+//! catch it. They cover votes and terms, logs and commits, applying entries, snapshots, and reads
+//! on a new leader. `plants.rs` covers fsync, leases and sessions, and `planted.rs` defines
+//! "caught". `swarm` exposes most of these bugs. Dedicated scenarios cover contested elections,
+//! followers that are partitioned while they receive a snapshot, and new leaders that are behind
+//! their clients.
 //!
-//! And five changes that are not wrong, which no check may hold against the node.
+//! This file also tests five harmless changes, which must not fail any check.
 
 use crate::planted::{DIVERGED, Plant, all_are_caught, plant};
 use crate::program;
@@ -14,10 +15,11 @@ const LAGGING: &str = "swarm_lagging";
 const CONTESTED: &str = "sim/tests/contested.toml";
 const LATE: &str = "sim/tests/late_followers.toml";
 
-/// By what goes wrong.
+/// All tables of Raft bugs, grouped by topic.
 pub const TABLES: &[&[Plant]] = &[VOTES, LOGS, APPLIED, ELECTIONS, SNAPSHOTS, DELTAS, READS];
 
-/// Where nobody leads, nothing comes together, and nobody can read back what was acknowledged.
+/// The checks that also fail without a leader: replicas cannot converge, and clients cannot read
+/// back their writes.
 const UNREACHED: &[&str] = &["converged", "acked_durable"];
 
 const VOTES: &[Plant] = &[
@@ -70,43 +72,44 @@ const READS: &[Plant] = &[
 ];
 
 #[test]
-fn votes_and_terms_in_the_swarm() {
+fn vote_and_term_bugs_are_caught() {
     all_are_caught(VOTES);
 }
 
 #[test]
-fn logs_and_commits_in_the_swarm() {
+fn log_and_commit_bugs_are_caught() {
     all_are_caught(LOGS);
 }
 
 #[test]
-fn what_is_applied_in_the_swarm() {
+fn apply_bugs_are_caught() {
     all_are_caught(APPLIED);
 }
 
 #[test]
-fn contested_elections() {
+fn contested_election_bugs_are_caught() {
     all_are_caught(ELECTIONS);
 }
 
 #[test]
-fn followers_that_are_sent_a_snapshot() {
+fn snapshot_transfer_bugs_are_caught() {
     all_are_caught(SNAPSHOTS);
 }
 
 #[test]
-fn snapshots_that_rest_on_others() {
+fn delta_snapshot_bugs_are_caught() {
     all_are_caught(DELTAS);
 }
 
 #[test]
-fn leaders_that_know_less_than_their_clients() {
+fn stale_read_bugs_are_caught() {
     all_are_caught(READS);
 }
 
-/// Digests and verdicts of the same seeds, to see that the change is one and that it is no alarm.
+/// Runs the same seeds with each harmless change. Some digest must differ, and every seed must
+/// still pass.
 #[test]
-fn neutral_changes_raise_no_alarm() {
+fn harmless_changes_fail_no_check() {
     let sweep = |plant: &str| -> Vec<(String, String)> {
         let out = program::scratch(&format!("neutral{plant}")).display().to_string();
         let plant = if plant.is_empty() { String::new() } else { format!(" --plant {plant}") };

@@ -1,5 +1,5 @@
-//! `probe` on this machine's disk and loopback: what it writes is a machine that runs, nothing stays behind
-//! however it ends, and what cannot be measured or read is refused with its cause.
+//! Tests `probe` on this machine's disk and loopback interface. It writes a usable profile, leaves
+//! no files behind however it exits, and reports why something cannot be measured or read.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -16,7 +16,8 @@ pub fn is_empty(dir: &Path) -> bool {
     fs::read_dir(dir).unwrap().next().is_none()
 }
 
-/// The program, once it has made this in its own folder within another.
+/// Starts the program on `dir`, and waits until it has created `marker` in its scratch directory
+/// there.
 pub fn at_work(arguments: &[&str], dir: &Path, made: &str) -> Child {
     let mut command = command(root(), arguments);
     let mut child = command.arg(dir).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
@@ -32,7 +33,7 @@ pub fn ended_by(mut child: Child, signal: Signal) -> Option<i32> {
     child.wait().unwrap().code()
 }
 
-/// A peer, and where it listens.
+/// Starts `probe --listen`, and returns the process and its address.
 fn listener() -> (Child, String) {
     let peer = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let mut listener =
@@ -42,7 +43,7 @@ fn listener() -> (Child, String) {
 }
 
 #[test]
-fn a_disk_and_a_peer_become_a_machine_that_runs() {
+fn probing_a_disk_and_a_peer_writes_a_usable_profile() {
     let (listener, peer) = listener();
     let dir = scratch("probe-disk");
     let file = scratch("probe-out").join("mine.toml").display().to_string();
@@ -55,7 +56,10 @@ fn a_disk_and_a_peer_become_a_machine_that_runs() {
     let found = found.unwrap();
     assert!(is_empty(&dir));
     let syncs = found["measured"]["sync"]["samples"].as_u64().unwrap();
-    assert!((1..=20).contains(&syncs), "half of the bytes are for syncs: {syncs}");
+    assert!(
+        (1..=20).contains(&syncs),
+        "half of the byte budget is for fsync samples, but there are {syncs}"
+    );
     for name in [
         "disk_sync",
         "disk_write_bandwidth",
@@ -76,7 +80,7 @@ fn a_disk_and_a_peer_become_a_machine_that_runs() {
 }
 
 #[test]
-fn nothing_stays_after_a_signal_nor_for_long_after_a_kill() {
+fn files_are_removed_on_sigint_and_by_the_next_run_after_sigkill() {
     let dir = scratch("probe-signal");
     let probe = || at_work(&["probe", "--bytes", "2MB"], &dir, "0/log");
     ended_by(probe(), Signal::KILL);
@@ -86,7 +90,7 @@ fn nothing_stays_after_a_signal_nor_for_long_after_a_kill() {
 }
 
 #[test]
-fn a_signal_keeps_what_was_measured_even_of_a_peer_that_stalls_and_replaces_no_profile() {
+fn sigint_saves_partial_results_despite_a_stalled_peer_and_overwrites_no_profile() {
     let dir = scratch("probe-short");
     let file = scratch("probe-short-out").join("mine.toml");
     let interrupted = || {
@@ -103,7 +107,7 @@ fn a_signal_keeps_what_was_measured_even_of_a_peer_that_stalls_and_replaces_no_p
         fs::read_to_string(&file).unwrap_or_default()
     };
     let all = ["timers, in", "syncs after", "round trips to 127"];
-    // A signal waits for no machine that stalls.
+    // The signal does not wait for a stalled machine to finish measuring, so try up to three times.
     let mut tries = (0..3).map(|_| (fs::remove_file(&file), interrupted()).1);
     let profile = tries.find(|text| all.iter().all(|origin| text.contains(origin))).unwrap();
     let seconds = profile.split_once(" timers, in ").unwrap().1.split(' ').next().unwrap();
@@ -113,7 +117,7 @@ fn a_signal_keeps_what_was_measured_even_of_a_peer_that_stalls_and_replaces_no_p
 }
 
 #[test]
-fn a_page_or_a_trace_replaces_its_own_kind_by_any_name_and_no_profile() {
+fn report_and_trace_overwrite_their_own_kind_of_file_but_not_a_profile() {
     let dir = scratch("probe-kinds");
     let [page, trace, profile] =
         ["p.htm", "p.trace", "p.toml"].map(|name| dir.join(name).display().to_string());
@@ -126,7 +130,7 @@ fn a_page_or_a_trace_replaces_its_own_kind_by_any_name_and_no_profile() {
 }
 
 #[test]
-fn what_cannot_be_measured_is_refused_with_its_cause() {
+fn probe_errors_report_their_cause() {
     let folder = scratch("probe-wrong");
     let dir = folder.to_str().unwrap();
     let mute = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -144,7 +148,7 @@ fn what_cannot_be_measured_is_refused_with_its_cause() {
 }
 
 #[test]
-fn numbers_from_elsewhere_are_taken_as_they_were_saved() {
+fn external_measurements_are_imported_in_their_original_encoding() {
     let file = scratch("probe-ping").join("ping.txt");
     let text = "\u{feff}Reply from db2: bytes=32 time=30ms TTL=57\r\n";
     fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();

@@ -1,5 +1,6 @@
-//! Constants and their origins: one origin has one value, and a constant that names a setting of Linux, glibc
-//! or .NET has the value that its documentation gives.
+//! Tests the constants in profiles against their `origin`. Constants with the same name and origin
+//! have the same value, and a constant based on a setting of Linux, glibc or .NET has that
+//! setting's documented default.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use kernel::registry::Registry;
 
 use crate::tank;
 
-/// Settings that origins name, and their defaults.
+/// Settings that are cited as origins, and their default values.
 const DEFAULTS: [(&str, &str); 6] = [
     ("dirty_expire_centisecs", "30s"),
     ("tcp_wmem", "4MiB"),
@@ -19,7 +20,7 @@ const DEFAULTS: [(&str, &str); 6] = [
     ("GCHighMemPercent", "90%"),
 ];
 
-/// Each constant of each machine: profile, name, value, origin.
+/// Returns every constant of every profile, as [profile, name, value, origin].
 fn constants() -> Vec<[String; 4]> {
     let registry: &'static Registry = kernel::run::leak(tank::registry());
     let library = Library::find(registry);
@@ -44,10 +45,11 @@ fn text(doc: &Doc, key: &str) -> String {
 }
 
 #[test]
-fn one_origin_has_one_value() {
+fn same_origin_implies_same_value() {
     let mut values: BTreeMap<(String, String), (String, String)> = BTreeMap::new();
     for [profile, name, value, origin] in constants() {
-        // A choice is nobody's word, and this one speaks of another constant of its own file.
+        // A chosen value has no external source, and the other origin refers to another constant in
+        // the same file.
         if origin.starts_with("A choice") || origin == "The limit of the process." {
             continue;
         }
@@ -59,13 +61,13 @@ fn one_origin_has_one_value() {
 }
 
 #[test]
-fn a_setting_that_an_origin_names_has_its_default() {
+fn constants_based_on_a_setting_have_its_default() {
     for (setting, default) in DEFAULTS {
         let all = constants();
         let named: Vec<_> = all.iter().filter(|[.., origin]| origin.contains(setting)).collect();
-        assert!(!named.is_empty(), "nothing rests on {setting}");
+        assert!(!named.is_empty(), "no constant is based on {setting}");
         for [profile, name, value, _] in named {
-            assert_eq!(value, default, "{name} of {profile} rests on {setting}");
+            assert_eq!(value, default, "{name} of {profile} should have the default of {setting}");
         }
     }
 }

@@ -1,6 +1,7 @@
-//! The built program as these tests use it: run in the project's folder, with none of the variables that it
-//! honours, its output read as text or as JSON lines. Scratch folders lie below target/tmp. Golden files lie
-//! in sim/tests/golden and are rewritten by `sim/regenerate`, never by hand.
+//! Helpers that run the `wavetank` binary in the project root, with the environment variables that
+//! affect it removed, and read its output as text or JSON lines. Scratch directories are under
+//! target/tmp. Golden files are in sim/tests/golden; update them with `sim/regenerate`, never by
+//! hand.
 
 use std::fs;
 use std::io::Write;
@@ -11,7 +12,7 @@ use serde_json::Value;
 
 use crate::update;
 
-/// Prints that a test leaves something out for want of a tool. Under `.ci/run`, which sets
+/// Reports that a test skips something because a tool is missing. Under `.ci/run`, which sets
 /// `CI_REQUIRE_TOOLS`, it fails the test instead.
 pub fn skip(reason: &str) {
     assert!(std::env::var_os("CI_REQUIRE_TOOLS").is_none(), "CI may not skip this: {reason}");
@@ -21,12 +22,12 @@ pub fn skip(reason: &str) {
     std::io::stderr().write_all(line.as_bytes()).unwrap();
 }
 
-/// The project's folder.
+/// The project's root directory.
 pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The program with arguments, ready to run in a folder.
+/// Returns a command that runs `wavetank` with `arguments` in `dir`.
 pub fn command<S: AsRef<str>>(folder: &Path, arguments: &[S]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_wavetank"));
     command.args(arguments.iter().map(AsRef::as_ref)).current_dir(folder);
@@ -35,32 +36,38 @@ pub fn command<S: AsRef<str>>(folder: &Path, arguments: &[S]) -> Command {
     command
 }
 
-/// An example program. Examples are built with all tests, but not with one test alone; `--workspace`, or
-/// half of the dependencies would have other features and be built anew.
+/// Builds an example program and returns its path. Cargo builds examples for a full test run, but
+/// not for a single test target. Without `--workspace`, half of the dependencies would get
+/// different features and be rebuilt.
 pub fn example(name: &str) -> PathBuf {
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--quiet", "--workspace", "--example", name]).current_dir(root());
     if !cfg!(debug_assertions) {
         build.arg("--release");
     }
-    assert!(build.status().is_ok_and(|s| s.success()), "the example builds");
+    assert!(build.status().is_ok_and(|s| s.success()), "the example failed to build");
     let tests = std::env::current_exe().expect("a test has a path");
-    tests.ancestors().nth(2).expect("deps lies beside examples").join("examples").join(name)
+    tests
+        .ancestors()
+        .nth(2)
+        .expect("`deps` and `examples` have the same parent directory")
+        .join("examples")
+        .join(name)
 }
 
-/// Runs the program in the project's folder.
+/// Runs `wavetank` in the project root.
 pub fn wavetank<S: AsRef<str>>(arguments: &[S]) -> Output {
     command(root(), arguments).output().expect("the program was built with the tests")
 }
 
-/// Asserts that the program ends with this code, and says this.
+/// Asserts that `wavetank` exits with `code` and that its stderr contains `expected`.
 pub fn refused(arguments: &[&str], code: i32, why: &str) {
     let output = wavetank(arguments);
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(code) && said.contains(why), "{arguments:?}: {output:?}");
 }
 
-/// What a command that was typed in one line prints as JSON.
+/// Runs the command line with `--format json`, and returns the parsed output.
 pub fn json(line: &str) -> Vec<Value> {
     let arguments: Vec<&str> = line.split_whitespace().chain(["--format", "json"]).collect();
     let output = wavetank(&arguments);
@@ -69,30 +76,30 @@ pub fn json(line: &str) -> Vec<Value> {
     lines
 }
 
-/// The one object that `run` prints.
+/// Runs `wavetank run` with the arguments in `line`, and returns the JSON result.
 pub fn run(line: &str) -> Value {
     let mut lines = json(&format!("run {line} --no-cure --trace off"));
     assert_eq!(lines.len(), 1, "{line}");
     lines.remove(0)
 }
 
-/// One JSON value per line.
+/// Parses one JSON value per line.
 pub fn json_lines(bytes: &[u8]) -> Vec<Value> {
     let text = std::str::from_utf8(bytes).expect("UTF-8");
     text.lines().map(|l| serde_json::from_str(l).unwrap_or_else(|e| panic!("{e}: {l}"))).collect()
 }
 
-/// A folder of the test's own, empty.
+/// Creates an empty scratch directory for a test.
 pub fn scratch(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     if dir.exists() {
-        fs::remove_dir_all(&dir).expect("a scratch folder can be removed");
+        fs::remove_dir_all(&dir).expect("a scratch directory can be removed");
     }
-    fs::create_dir_all(&dir).expect("a scratch folder can be made");
+    fs::create_dir_all(&dir).expect("a scratch directory can be created");
     dir
 }
 
-/// Compares with a golden file, or writes it in update mode.
+/// Compares `text` with a golden file, or writes the file in update mode.
 pub fn golden(file: &str, text: &str) {
     update::require_marker("golden");
     let path = root().join("sim/tests/golden").join(file);
@@ -112,8 +119,8 @@ pub fn golden(file: &str, text: &str) {
         assert!(
             now == then,
             "sim/tests/golden/{file}:{line}\n- {}\n+ {}\n{}",
-            then.unwrap_or("(ended)"),
-            now.unwrap_or("(ended)"),
+            then.unwrap_or("(end of file)"),
+            now.unwrap_or("(end of output)"),
             update::HINT
         );
     }

@@ -1,5 +1,6 @@
-//! Programs as they are, on simulated hosts: they get the same answers as on this machine, leave nothing on
-//! it, and repeat. What is run here is built with the tests or is on every Linux; servers are in
+//! Tests unmodified programs on simulated hosts. Their syscalls return the same results as on the
+//! real machine, they leave nothing on it, and their runs are deterministic. The programs used here
+//! are built with the tests or available on every Linux system. Servers are in
 //! `sim/examples/programs`.
 
 use std::fs;
@@ -9,13 +10,14 @@ use std::process::Command;
 
 use crate::program::{scratch, skip, wavetank};
 
-/// The program that asks for everyday things.
+/// Returns the path of the `conform` example, which exercises common syscalls.
 fn conform() -> PathBuf {
     let tests = std::env::current_exe().unwrap();
     tests.parent().and_then(|deps| deps.parent()).unwrap().join("examples/conform")
 }
 
-/// Whether an optional tool works, judged by running `probe`. If it does not, the caller returns early.
+/// Returns whether an optional tool works, by running the command `probe`. If it does not, the
+/// caller returns early.
 pub fn tool_works(probe: &[&str]) -> bool {
     // The simulator looks for programs in these directories, not in the caller's `PATH`.
     let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -28,7 +30,7 @@ pub fn tool_works(probe: &[&str]) -> bool {
     false
 }
 
-/// A scenario of one host that idles, and one client that runs a command once.
+/// Writes a scenario with one idle host and one client that runs `command` once. Returns its path.
 fn scenario(name: &str, command: &str, more: &str) -> String {
     let path = scratch(name).join("scenario.toml");
     let text = format!(
@@ -40,7 +42,7 @@ fn scenario(name: &str, command: &str, more: &str) -> String {
     path.display().to_string()
 }
 
-/// What the client printed while the load lasted.
+/// Runs the scenario, and returns the lines that the client printed during the load phase.
 fn printed(path: &str, seed: &str) -> Vec<String> {
     let output = wavetank(&["run", path, "--seed", seed, "--trace", "full"]);
     let page = String::from_utf8(output.stdout).unwrap();
@@ -61,7 +63,8 @@ fn printed(path: &str, seed: &str) -> Vec<String> {
         .collect()
 }
 
-/// Holds what a program prints on a simulated host against what it prints here.
+/// Asserts that a program prints the same on a simulated host as on the real machine, and at least
+/// `min_lines` lines.
 fn answers_as_here(name: &str, program: &[&str], least: usize) {
     let folder = scratch(name);
     let real = Command::new(program[0]).args(&program[1..]).current_dir(&folder).output().unwrap();
@@ -76,12 +79,12 @@ fn answers_as_here(name: &str, program: &[&str], least: usize) {
 }
 
 #[test]
-fn a_simulated_host_answers_as_this_machine_does() {
+fn common_syscalls_match_the_real_kernel() {
     answers_as_here("conform", &[&conform().display().to_string()], 60);
 }
 
 #[test]
-fn what_programs_seldom_ask_is_answered_as_here() {
+fn rare_syscalls_match_the_real_kernel() {
     if !tool_works(&["python3", "--version"]) {
         return;
     }
@@ -90,7 +93,7 @@ fn what_programs_seldom_ask_is_answered_as_here() {
 }
 
 #[test]
-fn a_thread_that_waits_by_reading_memory_gives_way() {
+fn spinning_thread_is_preempted() {
     let path = scenario("spins", &format!("{} spins", conform().display()), "");
     assert_eq!(printed(&path, "1"), ["seen"]);
 }
@@ -115,12 +118,12 @@ fn nothing_reaches_the_real_machine() {
         printed.contains("written") && printed.contains("kept") && printed.contains("nobody"),
         "{printed}"
     );
-    assert!(!file.exists(), "it wrote to this machine's disk");
-    assert!(port.accept().is_err(), "it reached this machine's port");
+    assert!(!file.exists(), "the simulated program wrote to the real disk");
+    assert!(port.accept().is_err(), "the simulated program connected to a real port");
 }
 
 #[test]
-fn a_seed_repeats_whatever_a_program_draws() {
+fn seed_determines_all_randomness_that_a_program_sees() {
     let script =
         "sh -c 'head -c 8 /dev/urandom | od; date +%N; echo $$; ls -i / | head -3; mktemp -u'";
     let path = scenario("repeats", script, "");
@@ -132,11 +135,11 @@ fn a_seed_repeats_whatever_a_program_draws() {
 }
 
 #[test]
-fn a_call_without_an_answer_is_no_pass() {
+fn unsupported_syscall_does_not_pass() {
     if !tool_works(&["python3", "--version"]) {
         return;
     }
-    // `quotactl`, which no host has.
+    // Syscall 179 is `quotactl`, which simulated hosts do not support.
     let call = "import ctypes; ctypes.CDLL(None).syscall(179, 0, 0, 0, 0)";
     let path = scenario("unanswered", &format!("python3 -c '{call}'"), "");
     let output = wavetank(&["run", &path, "--seed", "1"]);
@@ -146,8 +149,8 @@ fn a_call_without_an_answer_is_no_pass() {
 }
 
 #[test]
-fn a_command_has_to_succeed_in_the_end() {
-    // While the storm lasts it may fail.
+fn command_must_succeed_after_the_heal() {
+    // The command may fail during the load phase.
     let path = scenario("fails_early", "sh -c 'test $WAVETANK_PHASE = after'", "min_acks = 0\n");
     assert!(wavetank(&["run", &path, "--seed", "1"]).status.success());
     let path = scenario("fails", "sh -c 'test $WAVETANK_PHASE = load'", "");
@@ -158,7 +161,7 @@ fn a_command_has_to_succeed_in_the_end() {
 }
 
 #[test]
-fn what_can_not_run_is_refused_before_it_starts() {
+fn program_that_cannot_run_is_rejected_before_the_run() {
     let folder = scratch("refused");
     let [text, script] = ["notes.txt", "script"].map(|name| folder.join(name));
     fs::write(&text, "not a program").unwrap();
@@ -210,7 +213,7 @@ fn modifies_file(call: &str) -> bool {
 }
 
 #[test]
-fn the_kernel_is_asked_for_no_socket_and_no_file_that_is_written() {
+fn simulated_program_makes_no_real_socket_or_file_write_syscalls() {
     if !tool_works(&[&PERF_TRACE[..], &["true"]].concat()) {
         return;
     }

@@ -1,5 +1,5 @@
-//! `--report` and `--perfetto`: they change no run, and what they write is true. What a browser makes
-//! of it is tested by `.ci/pages`.
+//! Tests that `--report` and `--perfetto` do not change the run, and that their output is accurate.
+//! `.ci/pages` tests how a browser renders it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -27,7 +27,8 @@ fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// The file that a command writes which ends with a flag.
+/// Runs a command line that ends with a flag, passing it a scratch file. Returns the contents
+/// written to that file.
 fn written(name: &str, line: &str) -> String {
     let file = scratch(&format!("recorded-{name}")).join("file");
     let output = typed(&format!("{line} {}", file.display()));
@@ -43,13 +44,13 @@ fn trace(name: &str, run: &str) -> Vec<Value> {
     serde_json::from_str(&written(name, &format!("run {run} --no-cure --perfetto"))).unwrap()
 }
 
-/// The events whose name begins with `prefix`.
+/// Returns the events whose name begins with `prefix`.
 fn with_prefix<'a>(events: &'a [Value], prefix: &'a str) -> impl Iterator<Item = &'a Value> {
     events.iter().filter(move |e| e["name"].as_str().is_some_and(|name| name.starts_with(prefix)))
 }
 
-/// What the tests below need of the failing run: a single leader with many heartbeats in the first second,
-/// and lost messages.
+/// Returns whether `seed` has what the tests below need from the failing run: a single leader with
+/// many heartbeats in the first second, and lost messages.
 pub fn has_calm_start_and_lost_messages(seed: u64) -> bool {
     let events = trace("candidate", &with_forgotten_votes(seed));
     let named = |prefix| with_prefix(&events, prefix);
@@ -60,7 +61,7 @@ pub fn has_calm_start_and_lost_messages(seed: u64) -> bool {
 }
 
 #[test]
-fn a_recorded_run_is_the_same_run() {
+fn recording_does_not_change_the_run() {
     let failing = failing();
     let untraced = format!("{failing} --trace off");
     let runs = [
@@ -70,7 +71,7 @@ fn a_recorded_run_is_the_same_run() {
         "sim/tests/grid.toml --format json",
         "sim/tests/damaged_frames.toml --format json",
         "sim/tests/late_copies.toml --format json",
-        // The page's story must not count towards the limit.
+        // The report's timeline must not count towards the memory limit.
         "leader_crash --set limits.memory=1MiB --format json",
     ];
     for run in runs {
@@ -85,7 +86,7 @@ fn a_recorded_run_is_the_same_run() {
 }
 
 #[test]
-fn a_message_ends_once_and_causes_only_what_its_reader_does_later() {
+fn message_is_read_or_lost_once_and_causes_only_later_events_on_its_receiver() {
     let mut under_way = BTreeMap::new();
     let mut read = BTreeMap::new();
     let mut lost = 0;
@@ -114,7 +115,7 @@ fn a_message_ends_once_and_causes_only_what_its_reader_does_later() {
 }
 
 #[test]
-fn heartbeats_come_from_timers_and_their_answers_from_heartbeats() {
+fn heartbeats_are_caused_by_timers_and_responses_by_heartbeats() {
     let events = trace("heartbeats", &failing());
     let leader = &events.iter().find(|e| e["name"] == "leader, term 1").unwrap()["pid"];
     let idle = |e: &&Value| e["name"] == "send heartbeat" && e["ts"].as_f64() < Some(1e6);
@@ -132,7 +133,7 @@ fn heartbeats_come_from_timers_and_their_answers_from_heartbeats() {
 
 /// In this seed a stalled node resumes, and reads a message just before its election timeout fires.
 #[test]
-fn a_timeout_during_a_stall_is_not_blamed_on_a_message_in_some_seed() {
+fn timeout_during_a_stall_is_not_attributed_to_a_message_in_some_seed() {
     let mut causes = Vec::new();
     seeds::find("timeout_during_stall", 0..300, |seed| {
         let events = trace("stalled", &format!("swarm --seed {seed}"));
@@ -151,7 +152,7 @@ fn a_timeout_during_a_stall_is_not_blamed_on_a_message_in_some_seed() {
 }
 
 #[test]
-fn a_long_run_stays_small_keeps_its_fault_and_counts_what_it_leaves_out() {
+fn report_of_a_long_run_stays_small_keeps_the_fault_and_counts_omitted_events() {
     let page = written("long", "run leader_crash --report");
     assert!((1_800_000..2_000_000).contains(&page.len()), "{}", page.len());
     let film = data(&page, "film");
@@ -175,7 +176,7 @@ fn a_long_run_stays_small_keeps_its_fault_and_counts_what_it_leaves_out() {
 }
 
 #[test]
-fn a_sweep_has_the_same_failures_on_its_page_when_resumed_or_merged() {
+fn sweep_report_has_the_same_failures_when_resumed_or_merged() {
     let dir = scratch("recorded-sweeps").display().to_string();
     let sweep = |seeds: &str, out: &str| {
         format!("sweep swarm --plant ack_before_fsync --seeds {seeds} --out {dir}/{out}")
@@ -195,7 +196,7 @@ fn a_sweep_has_the_same_failures_on_its_page_when_resumed_or_merged() {
 }
 
 #[test]
-fn a_file_of_another_kind_is_not_replaced() {
+fn file_of_another_kind_is_not_overwritten() {
     let file = scratch("recorded-kept").join("mine.toml");
     fs::write(&file, "mine").unwrap();
     for line in ["run leader_crash --report", "run leader_crash --perfetto", "tune --report"] {
@@ -205,7 +206,7 @@ fn a_file_of_another_kind_is_not_replaced() {
 }
 
 #[test]
-fn a_file_that_cannot_be_written_is_an_error() {
+fn unwritable_file_is_an_error() {
     let lines = [
         "run leader_crash --report no/such/folder",
         "run leader_crash --report sim",

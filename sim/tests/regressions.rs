@@ -1,8 +1,8 @@
-//! Mistakes that were found once and mended, each as the storm that brings it out: whole sweeps and not
-//! single seeds, for a seed means something else after the next change of the code.
+//! Regression tests for fixed bugs, each with a scenario that exposed the bug. They run whole
+//! sweeps instead of single seeds, because any code change alters what a given seed does.
 //!
-//! The essay of each scenario says what goes wrong there without the remedy; figures of a node that lacked
-//! it stand beside the bounds.
+//! Each scenario's `about` text describes what goes wrong without the fix. The comment on each test
+//! gives the figures measured before the fix.
 
 use serde_json::Value;
 
@@ -17,18 +17,18 @@ fn sweep(scenario: &str, seeds: &str) -> Vec<Value> {
     lines
 }
 
-/// Without it 1 seed of 300 ended with a node that found no snapshot for its log, and in 1 a leader was
-/// not taken for one because of a term that only a dead node had known.
+/// Before the fix, 1 seed in 300 ended with a node that had no snapshot for its log. In 1 seed, a
+/// leader was not recognised because of a term that only a dead node had seen.
 #[test]
-fn what_a_snapshot_replaces_goes_when_its_mark_is_durable() {
+fn data_replaced_by_a_snapshot_is_removed_only_after_its_marker_is_durable() {
     let seeds = sweep("removal_waits_for_mark", "0..300");
     let installed = |run: &Value| run["measures"]["snapshots_installed"].as_f64().unwrap_or(0.0);
     assert!(seeds.iter().filter(|run| installed(run) > 0.0).count() > 200);
 }
 
-/// Without it the slowest write took the whole 5 s of the full disk in each seed.
+/// Before the fix, the slowest write in every seed took the full 5 s for which the disk was full.
 #[test]
-fn a_leader_without_room_lets_another_lead() {
+fn leader_with_a_full_disk_steps_down() {
     for run in sweep("leader_without_room", "0..5") {
         let slowest = run["measures"]["write_max"].as_f64().expect("writes");
         assert!(slowest < 1_000.0, "{slowest} ms in seed {}", run["seed"]);
@@ -36,9 +36,10 @@ fn a_leader_without_room_lets_another_lead() {
     }
 }
 
-/// Without it a leader whose disk hangs led on, and the slowest write took the whole 5 s in each seed.
+/// Before the fix, a leader with a hung disk stayed leader, and the slowest write in every seed
+/// took the full 5 s.
 #[test]
-fn a_leader_whose_disk_hangs_lets_another_lead() {
+fn leader_with_a_hung_disk_steps_down() {
     for run in sweep("leader_disk_hangs", "0..10") {
         let slowest = run["measures"]["write_max"].as_f64().expect("writes");
         assert!(slowest < 2_500.0, "{slowest} ms in seed {}", run["seed"]);
@@ -47,30 +48,30 @@ fn a_leader_whose_disk_hangs_lets_another_lead() {
 }
 
 #[test]
-fn a_disk_that_is_merely_slow_costs_nobody_the_lead() {
+fn slow_disk_causes_no_leader_change() {
     for run in sweep("slow_disks", "0..5 --set profile.disk_sync.value=100ms..110ms") {
         let changes = run["measures"]["leader_changes"].as_f64();
         assert_eq!(changes, Some(0.0), "seed {}", run["seed"]);
     }
 }
 
-/// Without it the only voter of a group could lead while its disk still wrote what the last leader had sent,
-/// which raft-rs answers with a panic.
+/// Before the fix, a group's only voter could become leader while it was still writing the previous
+/// leader's entries to disk, which makes raft-rs panic.
 #[test]
-fn an_only_voter_leads_when_its_disk_has_its_log() {
+fn single_voter_leads_only_once_its_log_is_durable() {
     let seeds = sweep("one_voter", "0..100");
     let acks = |run: &Value| run["measures"]["acks"].as_f64().unwrap_or(0.0);
     assert!(seeds.iter().map(acks).sum::<f64>() > 0.0);
 }
 
-/// Without it 4 seeds of 40 had a read that no order of the operations explains: an operation counted as
-/// failed, and its copy was done after all.
+/// Before the fix, 4 seeds in 40 had a non-linearizable read: an operation was reported as failed,
+/// but its duplicate was applied later.
 #[test]
-fn an_operation_whose_copy_is_under_way_has_not_failed() {
+fn operation_with_a_duplicate_in_flight_is_not_reported_as_failed() {
     for run in sweep("late_copies", "0..40") {
         assert!(
             run["faults"][0]["effects"].as_u64() > Some(0),
-            "no copies in seed {}",
+            "no request was duplicated in seed {}",
             run["seed"]
         );
     }

@@ -1,7 +1,7 @@
-//! What users have stored opens whole. `released/` has a small sample of each format, written by the
-//! program of that format: a plan that `run --keep-plan` wrote, one that `shrink --keep` kept, the folder
-//! of a sweep, and histories as `judge --help` described them. Nobody writes them anew; a new format gets
-//! samples of its own.
+//! Tests that files stored by released versions are still fully readable. `released/` has a small
+//! sample of each format, written by the version that used it: a plan from `run --keep-plan`, a
+//! plan from `shrink --keep`, a sweep directory, and histories as `judge --help` described them.
+//! The samples are never regenerated. A new format gets new samples.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ fn sample(name: &str) -> PathBuf {
     root().join("sim/tests/released").join(name)
 }
 
-/// What a plan says of its faults, but for what power losses left: that follows from the code.
+/// Returns a plan's faults, without the data that survived power losses, which depends on the code.
 fn faults(path: &Path) -> Vec<String> {
     let text = fs::read_to_string(path).unwrap();
     let lines = text.split("[[fired]]\n").skip(1);
@@ -34,21 +34,22 @@ fn plans_replay_fault_by_fault() {
     assert!(expected.len() == 8 && replayed == expected, "{replayed:#?}");
 }
 
-/// The sample fixes three faults. Whether they expose its injected bug depends on the seed's other draws.
+/// The sample specifies three faults. Whether they expose its injected bug depends on the seed's
+/// other random choices.
 #[test]
-fn a_shrunk_plan_fails_in_some_seed() {
+fn released_shrunk_plan_fails_in_some_seed() {
     let line =
         format!("swarm --plan {} --plant candidate_votes_again", sample("kept.toml").display());
-    assert_eq!(run(&line)["seed"], 1, "the plan names its seed");
+    assert_eq!(run(&line)["seed"], 1, "the plan should supply the seed");
     seeds::find("released_plan_fails", 0..3000, |seed| {
         let outcome = run(&format!("{line} --seed {seed}"));
         outcome["class"] == "safety" && outcome["violations"][0]["check"] == "one_vote_per_term"
     });
 }
 
-/// The results of another build are read and summed up, and not mixed with this one's.
+/// Results from another build are read and summarised, but never mixed with this build's results.
 #[test]
-fn a_sweep_is_summed_up_whole() {
+fn released_sweep_is_fully_summarised() {
     let dir = scratch("released-sweep");
     let old = dir.join("old");
     let new = dir.join("new");
@@ -89,11 +90,15 @@ fn a_sweep_is_summed_up_whole() {
     let rest = format!("sweep leader_crash --seeds 3..6 --out {from}-rest\n");
     assert_eq!(output.status.code(), Some(65), "{says}");
     assert!(says.contains(&merge) && says.contains(&rest), "{says}");
-    assert_eq!(fs::read(old.join("results.jsonl")).unwrap(), written, "nothing is lost");
+    assert_eq!(
+        fs::read(old.join("results.jsonl")).unwrap(),
+        written,
+        "the stored results must be unchanged"
+    );
 }
 
 #[test]
-fn histories_are_judged_as_they_were() {
+fn released_histories_keep_their_verdicts() {
     let lines = json(&format!("judge {}", sample("histories.jsonl").display()));
     let verdicts: Vec<&Value> = lines.iter().map(|line| &line["verdict"]).collect();
     let [good, bad] = ["linearizable", "violated"];

@@ -1,9 +1,10 @@
-//! A seed is one run: alone, again, in a sweep with one job or two, among other seeds, in another build, and
-//! on another machine. A kept plan is the same storm: the same faults hit the same hosts at the same times.
+//! Tests that a seed always gives the same run: alone, repeated, in a sweep with one or two jobs,
+//! among other seeds, in another build, and on another machine. A saved plan injects the same
+//! faults into the same hosts at the same times.
 //!
-//! Two builds or machines cannot meet in one test, so `golden/digests.txt` stands between them: whichever
-//! runs this test must find the digests that are written there. They change whenever behaviour does, and
-//! are then renewed. Not compared here: toolchains, and perturbed surroundings (`verify` does that).
+//! One test cannot span two builds or machines, so each is compared with `golden/digests.txt`. The
+//! digests change whenever behaviour changes, and must then be regenerated. Not compared here:
+//! toolchains, and perturbed environments (`verify` does that).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +16,7 @@ use crate::seeds;
 
 const SHOWN: &str = "snapshot_starves_heartbeat";
 
-/// Seed -> the whole line, of a sweep.
+/// Runs a sweep and returns the JSON result of each seed.
 fn sweep(scenario: &str, seeds: &str, jobs: u64) -> BTreeMap<u64, Value> {
     let out = scratch(&format!("replay-{scenario}-{jobs}"));
     let line = format!("sweep {scenario} --seeds {seeds} --jobs {jobs} --out {}", out.display());
@@ -27,7 +28,7 @@ fn sweep(scenario: &str, seeds: &str, jobs: u64) -> BTreeMap<u64, Value> {
 }
 
 #[test]
-fn a_seed_has_one_digest_alone_again_and_in_sweeps() {
+fn seed_has_the_same_digest_alone_repeated_and_in_sweeps() {
     let alone = run(&format!("{SHOWN} --seed 7"));
     assert_eq!(run(&format!("{SHOWN} --seed 7")), alone);
     let one = sweep(SHOWN, "0..10", 1);
@@ -39,16 +40,16 @@ fn a_seed_has_one_digest_alone_again_and_in_sweeps() {
     assert!(digests.iter().all(|d| digests.iter().filter(|e| *e == d).count() == 1), "{digests:?}");
 }
 
-/// Seeds of a swarm take very different times, so two jobs finish them out of order.
+/// The run times of a swarm's seeds vary widely, so two jobs finish them out of order.
 #[test]
-fn a_seed_is_the_same_run_whatever_ran_before_it() {
+fn seed_is_independent_of_earlier_runs() {
     let swept = sweep("swarm", "20..32", 2);
     for seed in [31, 24, 20, 27] {
         assert_eq!(swept[&seed], run(&format!("swarm --seed {seed}")));
     }
 }
 
-/// The `n`th recorded seed in which one power loss hits several hosts.
+/// Returns the `n`th recorded seed in which one power loss hits several hosts.
 fn multi_host_power_loss(n: u64) -> u64 {
     let plan = scratch("replay-power-loss").join("plan.toml");
     let candidates = n * 1000..(n + 1) * 1000;
@@ -61,7 +62,7 @@ fn multi_host_power_loss(n: u64) -> u64 {
 }
 
 #[test]
-fn a_kept_plan_is_the_same_storm_in_some_seeds() {
+fn saved_plan_replays_the_same_faults_in_some_seeds() {
     let dir = scratch("replay-plan");
     let mut hits = 0;
     let several_hosts = [1, 2, 3].map(multi_host_power_loss);
@@ -71,14 +72,17 @@ fn a_kept_plan_is_the_same_storm_in_some_seeds() {
         let plan = kept.display();
         let keep = again.display();
         let drawn = run(&format!("swarm --seed {seed} --keep-plan {plan}"));
-        // A plan knows its seed.
+        // A plan records its seed, so omit `--seed` once.
         let typed =
             if seed == several_hosts[1] { String::new() } else { format!("--seed {seed} ") };
         let replayed = run(&format!("swarm {typed}--plan {plan} --keep-plan {keep}"));
         let read = |path| fs::read_to_string(path).expect("a plan");
         let kept = read(kept);
         let again = read(again);
-        assert_eq!(again, kept, "seed {seed}: other faults, hosts, times or survivors");
+        assert_eq!(
+            again, kept,
+            "seed {seed}: the replay has different faults, hosts, times or surviving data"
+        );
         hits += kept.matches("[[fired]]").count();
         for key in ["seed", "verdict", "class", "violations", "measures", "digest"] {
             assert_eq!(replayed[key], drawn[key], "seed {seed}: {key}");
@@ -87,15 +91,15 @@ fn a_kept_plan_is_the_same_storm_in_some_seeds() {
     assert!(hits >= 10, "{hits}");
 }
 
-/// Scenarios of which CI sweeps few seeds take gigabytes or, in a debug build, a minute; the first 200
-/// writes, 50,000 rows or 3 arrays of records will do. What the whole of them comes to stands in `results/`,
-/// which CI compares as well.
+/// Returns options that shorten a scenario with few CI seeds to its first 200 writes, 50,000 rows
+/// or 3 arrays of records. In full, such a scenario takes gigabytes, or a minute in a debug build.
+/// The full results are in `results/`, which CI also compares.
 fn shortened(scenario: &str) -> &str {
     let shown = wavetank(&["show", scenario]).stdout;
     let shown = String::from_utf8(shown).expect("UTF-8");
     let value =
         |key| shown.lines().find_map(|l| l.trim().strip_prefix(key)?.split_whitespace().next());
-    match value("ci.seeds").expect("a budget").parse::<u64>().expect("a number") {
+    match value("ci.seeds").expect("`show` prints `ci.seeds`").parse::<u64>().expect("a number") {
         5.. => "",
         _ if value("workload.0.kind") == Some("data_streamer") => " --set rows=50000",
         _ if value("workload.0.kind") == Some("kafka_worker_pool") => " --set workload.0.count=3",

@@ -1,5 +1,6 @@
-//! Logs that lose their beginning under faults: nothing else is lost, whoever was away for too long begins
-//! anew, and clocks that step by days delete nothing.
+//! Tests log retention under faults. Only records past the retention limits are lost, a replica
+//! that was down too long restarts from the leader's log start offset, and clock steps of several
+//! days delete nothing.
 
 use crate::planted::tripped_by_seed;
 use crate::program::wavetank;
@@ -7,12 +8,12 @@ use crate::program::wavetank;
 const FILE: &str = "sim/tests/brief_logs.toml";
 
 #[test]
-fn what_is_left_is_whole() {
+fn retained_records_are_intact() {
     let tripped = tripped_by_seed("retention", &format!("{FILE} --seeds 0..40"));
     assert!(tripped.is_empty(), "{tripped:?}");
 }
 
-/// The first offsets that brokers of a run had.
+/// Returns the trace lines in which a broker reports a new log start offset.
 fn starts(line: &str) -> Vec<String> {
     let arguments = format!("run {FILE} --trace full {line}");
     let output = wavetank(&arguments.split(' ').collect::<Vec<_>>());
@@ -22,11 +23,11 @@ fn starts(line: &str) -> Vec<String> {
 }
 
 #[test]
-fn clocks_that_step_delete_nothing() {
+fn clock_steps_delete_nothing() {
     let never = "--set cluster.config.retention=1h --set cluster.config.retention_bytes=0B";
     for seed in 0..6 {
         let none = starts(&format!("--seed {seed} {never}"));
         assert!(none.is_empty(), "seed {seed}: {none:?}");
     }
-    assert!(starts("--seed 1").len() > 20, "they go when they are old");
+    assert!(starts("--seed 1").len() > 20, "records should be deleted once they expire");
 }

@@ -1,9 +1,9 @@
-//! No seed takes a sweep down, and nothing that happens to a sweep shows in what it leaves. A node that takes
-//! its process along (`examples/mortal.rs`) costs its own seeds and no other; sweeps and workers that are
-//! ended in the middle leave, once they are continued, the folder that an undisturbed sweep leaves, byte for
-//! byte; shards put together are the whole.
+//! Tests that no seed can crash a sweep, and that interruptions do not affect its stored results. A
+//! node that kills its process (`examples/mortal.rs`) fails only its own seeds. If a sweep or its
+//! workers are killed and the sweep is resumed, it stores byte for byte the same results as an
+//! uninterrupted one. Merged shards equal the full sweep.
 //!
-//! `WAVETANK_INTERRUPTS` is how often the long sweep is ended in the middle, 4 unless it says otherwise.
+//! `WAVETANK_INTERRUPTS` sets how many times the long sweep is interrupted (default 4).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +19,7 @@ use crate::program::{command, example, json_lines, root, scratch, wavetank};
 
 const SCENARIO: &str = "sim/examples/mortal.toml";
 
-/// The example program, built once.
+/// Returns a command for the `mortal` example, which is built on first use.
 fn mortal() -> Command {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     let path = BUILT.get_or_init(|| example("mortal"));
@@ -28,7 +28,7 @@ fn mortal() -> Command {
     command
 }
 
-/// A sweep of the example: seeds by number, and the summary.
+/// The parsed output of a sweep, with the results keyed by seed.
 struct Swept {
     code: Option<i32>,
     seeds: BTreeMap<u64, Value>,
@@ -40,7 +40,7 @@ fn swept(output: &Output) -> Swept {
     let mut lines = json_lines(&output.stdout);
     let summary = lines.pop().unwrap_or_else(|| panic!("{output:?}"))["summary"].take();
     let told: Vec<u64> = lines.iter().map(|line| line["seed"].as_u64().unwrap()).collect();
-    assert!(told.is_sorted(), "seeds are told in their order: {told:?}");
+    assert!(told.is_sorted(), "seeds should be printed in order: {told:?}");
     let seeds = told.into_iter().zip(lines).collect();
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     Swept { code: output.status.code(), seeds, summary, stderr }
@@ -51,10 +51,11 @@ fn sweep(folder: &str, seeds: &str, more: &[&str]) -> Swept {
     let mark = scratch(&format!("{folder}-mark")).join("mark");
     let mut command = mortal();
     command.args(["sweep", SCENARIO, "--seeds", seeds, "--format", "json", "--out", &out]);
-    swept(&command.args(more).env("MORTAL_MARK", mark).output().expect("it was built"))
+    swept(&command.args(more).env("MORTAL_MARK", mark).output().expect("the example was built"))
 }
 
-/// Seeds and lines without a plant. Which of them are fatal a sweep with a plant that only aborts says.
+/// Returns the result of each seed without an injected bug. A sweep with `aborts` shows which of
+/// these seeds are fatal.
 fn sound() -> &'static BTreeMap<u64, Value> {
     static SOUND: OnceLock<BTreeMap<u64, Value>> = OnceLock::new();
     SOUND.get_or_init(|| {
@@ -64,9 +65,9 @@ fn sound() -> &'static BTreeMap<u64, Value> {
     })
 }
 
-/// The program itself, for its allocator is not the example's.
+/// Uses the `wavetank` binary, because the example has a different allocator.
 #[test]
-fn the_least_memory_does_for_small_seeds_and_ends_large_ones() {
+fn minimum_memory_limit_fits_small_seeds_and_stops_large_ones() {
     let classes = |scenario: &str, seeds: &str| {
         let out = scratch(&format!("runner-least-{scenario}")).display().to_string();
         let line = ["sweep", scenario, "--seeds", seeds, "--memory=64MiB", "--out", &out];
@@ -78,7 +79,7 @@ fn the_least_memory_does_for_small_seeds_and_ends_large_ones() {
 }
 
 #[test]
-fn what_a_seed_does_to_its_process_costs_that_seed() {
+fn seed_that_kills_its_worker_fails_alone() {
     let ways: [(&str, &str, &str, &[&str]); 5] = [
         ("aborts", "died", "worker died (signal 6: SIGABRT), twice", &[]),
         ("overflows_stack", "died", "worker died (signal 6: SIGABRT): stack overflow, twice", &[]),
@@ -89,7 +90,7 @@ fn what_a_seed_does_to_its_process_costs_that_seed() {
     let mut fatal = Vec::new();
     for (plant, class, why, more) in ways {
         let arguments = [&["--plant", plant], more].concat();
-        // Each of these takes two seconds.
+        // Each hanging seed takes two seconds.
         let seeds = if plant == "hangs" { "0..9" } else { "0..30" };
         let run = sweep(&format!("runner-{plant}"), seeds, &arguments);
         assert_eq!(run.code, Some(8), "{plant}: {}", run.stderr);
@@ -103,15 +104,22 @@ fn what_a_seed_does_to_its_process_costs_that_seed() {
                 let text = line["violations"][0]["text"].as_str().unwrap();
                 assert!(text.contains(why), "{plant}: {text}");
             } else {
-                assert_eq!(Some(line), sound().get(seed), "{plant}: another seed suffers");
+                assert_eq!(
+                    Some(line),
+                    sound().get(seed),
+                    "{plant}: an unrelated seed was affected"
+                );
             }
         }
         if plant != "hangs" {
             fatal.push(lost);
         }
     }
-    assert!(fatal.windows(2).all(|pair| pair[0] == pair[1]), "the fatal seeds: {fatal:?}");
-    assert!(fatal[0].len() < 20, "most seeds are sound: {fatal:?}");
+    assert!(
+        fatal.windows(2).all(|pair| pair[0] == pair[1]),
+        "every bug should be fatal in the same seeds: {fatal:?}"
+    );
+    assert!(fatal[0].len() < 20, "too many seeds are fatal: {fatal:?}");
 }
 
 fn seed_of(line: &Value) -> u64 {
@@ -119,7 +127,7 @@ fn seed_of(line: &Value) -> u64 {
 }
 
 #[test]
-fn a_worker_that_dies_once_leaves_no_trace() {
+fn single_worker_death_does_not_affect_results() {
     let run = sweep("runner-once", "0..30", &["--plant", "aborts_once", "--jobs", "1"]);
     assert_eq!(run.code, Some(0), "{}", run.stderr);
     assert_eq!(run.stderr.matches("(signal 6: SIGABRT); tried once more").count(), 1);
@@ -127,7 +135,7 @@ fn a_worker_that_dies_once_leaves_no_trace() {
 }
 
 #[test]
-fn what_a_node_prints_is_no_result() {
+fn node_stdout_does_not_corrupt_results() {
     let run = sweep("runner-prints", "0..30", &["--plant", "prints"]);
     assert_eq!(run.code, Some(0), "{}", run.stderr);
     assert_eq!(&run.seeds, sound());
@@ -135,7 +143,7 @@ fn what_a_node_prints_is_no_result() {
 }
 
 #[test]
-fn two_runs_that_differ_are_flaky_and_both_digests_are_told() {
+fn differing_runs_are_flaky_and_both_digests_are_reported() {
     let run = sweep("runner-flaky", "0..200", &["--plant", "counts"]);
     assert_eq!(run.code, Some(4), "{}", run.stderr);
     let flaky: Vec<&Value> = run.seeds.values().filter(|l| l["verdict"] == "flaky").collect();
@@ -144,7 +152,10 @@ fn two_runs_that_differ_are_flaky_and_both_digests_are_told() {
         assert_eq!((&line["again"], &line["class"]), (&"differs".into(), &"nondeterminism".into()));
     }
     let again = run.seeds.values().filter(|l| l["again"].is_string()).count();
-    assert!((3..=25).contains(&again), "one of twenty of 200 seeds: {again}");
+    assert!(
+        (3..=25).contains(&again),
+        "about one in twenty of 200 seeds should run twice, not {again}"
+    );
     assert_eq!(run.summary["again"], again);
     let text = flaky[0]["violations"][0]["text"].as_str().unwrap();
     let first: String = flaky[0]["digest"].as_str().unwrap().chars().take(12).collect();
@@ -172,7 +183,7 @@ fn rounds() -> usize {
     std::env::var("WAVETANK_INTERRUPTS").map_or(4, |n| n.parse().expect("a number"))
 }
 
-/// Enough seeds for every round to find some that are left.
+/// Returns a seed range large enough that every round has unfinished seeds.
 fn seeds() -> String {
     format!("0..{}", 40.max(rounds() * 15))
 }
@@ -192,7 +203,7 @@ fn lines(out: &Path) -> usize {
     results(out).iter().filter(|b| **b == b'\n').count()
 }
 
-/// What an undisturbed sweep leaves.
+/// Returns the results file of an uninterrupted sweep.
 fn whole() -> &'static Vec<u8> {
     static WHOLE: OnceLock<Vec<u8>> = OnceLock::new();
     WHOLE.get_or_init(|| {
@@ -203,7 +214,7 @@ fn whole() -> &'static Vec<u8> {
     })
 }
 
-/// Processes that a process started.
+/// Returns the pids of the children of `parent`.
 fn children(of: u32) -> Vec<u32> {
     let tasks = fs::read_dir(format!("/proc/{of}/task")).into_iter().flatten().flatten();
     let lists = tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok());
@@ -215,21 +226,26 @@ fn send(signal: &str, pid: u32) {
     let _ = Command::new("kill").args([signal, &pid.to_string()]).stderr(Stdio::null()).status();
 }
 
-/// Waits until this holds, or the process is gone.
+/// Waits until `condition` is true or `child` has exited.
 fn until(child: &mut Child, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
-    while !holds() && child.try_wait().expect("it can be asked").is_none() {
-        assert!(begun.elapsed() < Duration::from_secs(120), "nothing happens");
+    while !holds() && child.try_wait().expect("the child's status is available").is_none() {
+        assert!(
+            begun.elapsed() < Duration::from_secs(120),
+            "the condition is still false after 120 s"
+        );
         sleep(Duration::from_millis(10));
     }
 }
 
-/// Ends a sweep once it has done something more, in one of three ways. True if it was not over before.
+/// Starts a sweep and stops it after it makes progress: with SIGINT, with SIGKILL, or by killing
+/// its workers and then sending SIGINT. Returns whether the sweep was still unfinished.
 fn disturb(out: &Path, round: usize) -> bool {
     let before = lines(out);
     let pause = Duration::from_millis(37 * (round as u64 % 7));
     let mut sweep = swarm(out, &[]);
-    let mut child = sweep.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts");
+    let mut child =
+        sweep.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the sweep starts");
     until(&mut child, || lines(out) > before);
     sleep(pause);
     let workers = children(child.id());
@@ -243,18 +259,18 @@ fn disturb(out: &Path, round: usize) -> bool {
             send("-INT", child.id());
         }
     }
-    let ended = !child.wait().expect("it ends").success();
+    let ended = !child.wait().expect("the sweep exits").success();
     let begun = Instant::now();
     for pid in workers {
         while alive(pid) {
-            assert!(begun.elapsed() < Duration::from_secs(10), "worker {pid} lives on");
+            assert!(begun.elapsed() < Duration::from_secs(10), "worker {pid} outlived its sweep");
             sleep(Duration::from_millis(10));
         }
     }
     ended
 }
 
-/// Whether a process runs; one that only waits to be asked about its end does not.
+/// Returns whether a process is running. A zombie does not count.
 fn alive(pid: u32) -> bool {
     let state = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let state = state.rsplit_once(") ").map_or("", |(_, rest)| rest);
@@ -262,17 +278,24 @@ fn alive(pid: u32) -> bool {
 }
 
 #[test]
-fn a_sweep_that_is_ended_again_and_again_leaves_what_one_leaves_in_peace() {
+fn repeatedly_interrupted_sweep_matches_an_uninterrupted_one() {
     let out = scratch("runner-ended");
     let ended = (0..rounds()).filter(|round| disturb(&out, *round)).count();
-    assert!(ended >= rounds().div_ceil(2), "{ended} of {} rounds ended a sweep", rounds());
+    assert!(
+        ended >= rounds().div_ceil(2),
+        "only {ended} of {} rounds interrupted the sweep",
+        rounds()
+    );
     let output = swarm(&out, &["--resume"]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    assert!(results(&out) == *whole(), "the folders differ");
+    assert!(
+        results(&out) == *whole(),
+        "the resumed and uninterrupted sweeps stored different results"
+    );
 }
 
 #[test]
-fn shards_put_together_are_the_whole() {
+fn merged_shards_equal_the_full_sweep() {
     let shards: Vec<PathBuf> = (1..=3)
         .map(|number| {
             let out = scratch(&format!("runner-shard{number}"));
@@ -291,13 +314,13 @@ fn shards_put_together_are_the_whole() {
     let [one, two, three] = &shards[..] else { panic!("three shards") };
     let (output, out) = merge("runner-merged", &[two, three, one, two]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
-    assert!(results(&out) == *whole(), "the merged folder differs");
+    assert!(results(&out) == *whole(), "the merged results differ from those of the full sweep");
     let body = |text: &[u8]| {
         let text = String::from_utf8_lossy(text).into_owned();
-        // Kept plans are replayed by sweeps, not by merges.
-        let (head, rest) = text.split_once("\n\n").expect("a head");
+        // Sweeps replay saved plans, but merges do not.
+        let (head, rest) = text.split_once("\n\n").expect("a header");
         let rest = match rest.strip_prefix("  kept plans") {
-            Some(kept) => kept.split_once("\n\n").expect("more than kept plans").1,
+            Some(kept) => kept.split_once("\n\n").expect("more output follows the saved plans").1,
             None => rest,
         };
         let text = format!("{head}\n\n{rest}");
@@ -307,7 +330,7 @@ fn shards_put_together_are_the_whole() {
         )
     };
     let undisturbed = swarm(&scratch("runner-whole-told"), &[]).output().unwrap();
-    assert_eq!(body(&output.stdout), body(&undisturbed.stdout), "the same summary");
+    assert_eq!(body(&output.stdout), body(&undisturbed.stdout), "the summaries should be equal");
 
     let (output, _) = merge("runner-partial", &[one, two]);
     let page = String::from_utf8_lossy(&output.stdout);
@@ -319,7 +342,7 @@ fn shards_put_together_are_the_whole() {
 }
 
 #[test]
-fn resume_demands_something_to_resume() {
+fn resume_requires_an_existing_sweep() {
     let out = scratch("runner-resume").join("none");
     let output = swarm(&out, &["--resume"]).output().unwrap();
     assert_eq!(output.status.code(), Some(65), "{output:?}");
@@ -327,9 +350,9 @@ fn resume_demands_something_to_resume() {
     assert!(text.contains("there is no sweep to resume") && !out.exists(), "{text}");
 }
 
-/// A limit on the size of files stands for a full disk: a write fails with what fitted written.
+/// A file size limit simulates a full disk: a write stores what fits and then fails.
 #[test]
-fn a_full_disk_stops_the_sweep_and_keeps_what_was_written() {
+fn full_disk_stops_the_sweep_and_keeps_written_results() {
     let out = scratch("runner-full");
     let line = format!(
         "trap '' XFSZ; ulimit -f 16; exec {} sweep swarm --seeds {} --jobs 2 --out {}",
@@ -344,9 +367,12 @@ fn a_full_disk_stops_the_sweep_and_keeps_what_was_written() {
     let all = seeds().trim_start_matches("0..").to_string();
     let told = format!("{kept} of {all} seeds are kept");
     assert!(kept > 0 && text.contains(&told), "{kept}: {text}");
-    assert_eq!(results(&out).last(), Some(&b'\n'), "half a line is left");
+    assert_eq!(results(&out).last(), Some(&b'\n'), "the results end with a partial line");
     let output = swarm(&out, &["--resume"]).output().unwrap();
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && text.contains(&format!("{kept} of {all} seeds")), "{text}");
-    assert!(results(&out) == *whole(), "the folders differ");
+    assert!(
+        results(&out) == *whole(),
+        "the resumed and uninterrupted sweeps stored different results"
+    );
 }

@@ -1,13 +1,13 @@
-//! A file means the same however it was saved: with a byte order mark, in UTF-16 of either byte order, with
-//! lines that end as on Windows, under an ending in capitals. Of scenarios, profiles, plans and histories
-//! the answer must be that to the plain file, byte for byte.
+//! Tests that a file's encoding does not matter: a byte order mark, UTF-16 in either byte order,
+//! CRLF line endings, or an upper-case extension. For scenarios, profiles, plans and histories, the
+//! output must be byte for byte the same as for the plain file.
 
 use std::fs;
 use std::path::Path;
 
 use crate::program::{command, root, scratch};
 
-/// Ways to save a text: name and bytes.
+/// Returns `text` in each encoding, as (name, bytes).
 fn ways(text: &str) -> [(&'static str, Vec<u8>); 5] {
     let wide = |bytes: fn(u16) -> [u8; 2]| {
         std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(bytes).collect()
@@ -21,14 +21,15 @@ fn ways(text: &str) -> [(&'static str, Vec<u8>); 5] {
     ]
 }
 
-/// What a command prints, and how it ends, with each way of saving this file of a folder.
+/// Writes `files`, and asserts that the command `line` has the same stdout and exit code for each
+/// encoding of `varied_file`.
 fn same(name: &str, files: &[(&str, &str)], saved: &str, line: &str) {
     let mut first = None;
     for at in 0..ways("").len() {
         let dir = scratch(&format!("saved-{name}"));
         for (file, text) in files {
             let path = dir.join(file);
-            fs::create_dir_all(path.parent().expect("a folder")).unwrap();
+            fs::create_dir_all(path.parent().expect("a parent directory")).unwrap();
             let (_, bytes) = &ways(text)[if *file == saved { at } else { 0 }];
             fs::write(path, bytes).unwrap();
         }
@@ -46,7 +47,7 @@ fn text(path: impl AsRef<Path>) -> String {
 }
 
 #[test]
-fn files_mean_the_same_however_they_were_saved() {
+fn file_encoding_does_not_change_the_output() {
     let scenario = text("sim/scenarios/leader_crash.toml");
     let profile = text("sim/profiles/ssd_lan.toml");
     let plan = "[plan]\nseed = 3\n\n[[fired]]\nkind = \"crash\"\nhosts = [\"n2\"]\nat = \"1500ms\"\n\
@@ -63,9 +64,9 @@ fn files_mean_the_same_however_they_were_saved() {
     same("profile", &project, "sim/profiles/ssd_lan.TOML", "show mine");
 }
 
-/// Files without anything in them say nothing, and are no runs, plans or histories that pass.
+/// An empty file is an error. It must not count as a run, plan or history that passes.
 #[test]
-fn a_file_without_a_history_is_bad_input() {
+fn file_without_a_history_is_rejected() {
     let dir = scratch("saved-nothing");
     for (name, text) in [("empty", ""), ("blank", "\r\n \n"), ("marked", "\u{feff}")] {
         fs::write(dir.join(name), text).unwrap();
@@ -83,9 +84,9 @@ fn a_file_without_a_history_is_bad_input() {
     }
 }
 
-/// Of a history that is laid out for people one line says so, not each of its lines.
+/// A pretty-printed history causes one error, not one per line.
 #[test]
-fn a_history_over_several_lines_is_told_once() {
+fn multi_line_history_is_reported_once() {
     let dir = scratch("saved-spread");
     for text in ["{\n  \"id\": 1,\n  \"ops\": []\n}\n", "\n[\n  {\n    \"id\": 1\n  }\n]\n"] {
         fs::write(dir.join("spread"), text).unwrap();

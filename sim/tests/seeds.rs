@@ -28,13 +28,13 @@ fn parse(text: &str) -> BTreeMap<&str, u64> {
     lines.map(|line| entry(line).unwrap_or_else(|| panic!("{FILE}: bad line `{line}`"))).collect()
 }
 
-/// The seed recorded under `name`, if there is one.
+/// Returns the seed recorded under `name`, if there is one.
 pub fn lookup(name: &str) -> Option<u64> {
     let text = fs::read_to_string(workspace().join(FILE)).expect("the seed file is readable");
     parse(&text).get(name).copied()
 }
 
-/// The seed recorded under `name`.
+/// Returns the seed recorded under `name`. Panics if there is none.
 pub fn get(name: &str) -> u64 {
     lookup(name).unwrap_or_else(|| panic!("{FILE} has no `{name}`; run sim/regenerate"))
 }
@@ -51,8 +51,8 @@ pub fn record(name: &str, seed: u64) {
 
 /// Returns the seed named `name` after checking that it has `property`. Only update mode tries `candidates`.
 ///
-/// Keep `property` to what depends on chance, and assert what must hold for any such seed afterwards.
-/// Otherwise the search would skip the seeds that expose a bug.
+/// Restrict `property` to conditions that depend on chance, and afterwards assert what must hold
+/// for any such seed. Otherwise the search would skip the seeds that expose a bug.
 pub fn find(
     name: &str,
     candidates: impl IntoIterator<Item = u64>,
@@ -61,7 +61,11 @@ pub fn find(
     update::require_marker("some_seed");
     if !update::enabled() {
         let seed = get(name);
-        assert!(property(seed), "seed {seed} has lost the property `{name}`; {}", update::HINT);
+        assert!(
+            property(seed),
+            "seed {seed} no longer has the property `{name}`; {}",
+            update::HINT
+        );
         return seed;
     }
     let recorded = lookup(name);
@@ -72,8 +76,8 @@ pub fn find(
     seed
 }
 
-/// Asserts that `seed` stands for each `{}` wherever `template` occurs in the manual, the measured results or
-/// the browser tests. Update mode puts it there.
+/// Asserts that each `{}` is `seed` wherever `template` occurs in the manual, the measured results
+/// or the browser tests. Update mode substitutes `seed` there.
 pub fn check_quotes(template: &str, seed: u64) {
     let mut files = vec![workspace().join("README.md")];
     for directory in ["sim/docs", "results/measured", ".ci/browser"] {
@@ -89,7 +93,7 @@ pub fn check_quotes(template: &str, seed: u64) {
         }
         let text = fs::read_to_string(path).expect("a page is readable");
         let current = replace_quotes(&text, template, &quote) == text;
-        assert!(current, "{} should say `{quote}`; run sim/regenerate", path.display());
+        assert!(current, "{} should contain `{quote}`; run sim/regenerate", path.display());
         quoted |= text.contains(&quote);
     }
     assert!(quoted, "no page quotes `{template}` any more");

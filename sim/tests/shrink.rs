@@ -1,5 +1,6 @@
-//! Shrinking and kept plans, from outside: a seed that fails becomes a smaller plan that fails in the same
-//! way, the same at every try; a kept plan is replayed by the sweeps of its scenario.
+//! Tests shrinking and saved plans through the command line. A failing seed deterministically
+//! shrinks to a smaller plan that fails in the same way. Sweeps of a scenario replay its saved
+//! plans.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,12 +10,12 @@ use serde_json::Value;
 use crate::program::{command, json, json_lines, root, run, scratch, wavetank};
 use crate::seeds;
 
-/// A plant that needs faults, an operation or two, and few seeds.
+/// An injected bug that needs faults and one or two operations, and is found within a few seeds.
 const PLANT: &str = "hardstate_without_sync";
-/// A plant that trips its check in nearly every seed, before there is any load.
+/// An injected bug that fails its check in nearly every seed, before the workload starts.
 const EASY: &str = "ack_before_fsync";
 
-/// The first seed that fails under a plant.
+/// Runs a sweep and returns its first failing seed.
 fn failing(test: &str, line: &str) -> u64 {
     let out = scratch(test);
     let seeds = json(&format!("sweep {line} --out {}", out.display()));
@@ -35,7 +36,7 @@ fn there_is_a_failure_to_shrink_in_some_seed() {
 }
 
 #[test]
-fn a_smaller_plan_fails_in_the_same_way() {
+fn shrunk_plan_fails_in_the_same_way() {
     let seed = seeds::get("unsynced_hardstate");
     let line = format!("swarm --seed {seed} --plant {PLANT} --runs 300");
     let one = shrunk(&format!("{line} --jobs 1"));
@@ -58,7 +59,7 @@ fn a_smaller_plan_fails_in_the_same_way() {
     assert_eq!(first["digest"], smallest["digest"]);
     assert_eq!(first["violations"][0]["check"], one["check"]);
     assert_eq!(first["class"], one["class"]);
-    // What is kept of a replay has the same weather, load, operations and events.
+    // A plan saved from a replay has the same jitter, workload, operations and events.
     let copy = dir.join("copy.toml");
     fs::copy(&again, &copy).unwrap();
     assert_eq!(replay(&copy.display().to_string())["digest"], first["digest"]);
@@ -66,9 +67,12 @@ fn a_smaller_plan_fails_in_the_same_way() {
 }
 
 #[test]
-fn what_a_scenario_shows_is_shown_by_the_smaller_plan_too() {
+fn shrunk_plan_still_shows_the_symptoms() {
     let one = shrunk("fast_path_loses_high_watermark --seed 1 --runs 100");
-    assert!(one["smallest"]["ops"].as_u64().unwrap() < 100, "fewer than min_acks: {one}");
+    assert!(
+        one["smallest"]["ops"].as_u64().unwrap() < 100,
+        "the plan should have fewer operations than `min_acks`: {one}"
+    );
     let plan = one["plan"].as_str().expect("a file");
     let weave = one["smallest"]["weave"].as_u64().unwrap();
     let again = run(&format!("fast_path_loses_high_watermark --plan {plan} --weave {weave}"));
@@ -79,7 +83,7 @@ fn what_a_scenario_shows_is_shown_by_the_smaller_plan_too() {
 }
 
 #[test]
-fn what_comes_out_depends_on_no_clock() {
+fn shrinking_is_deterministic() {
     let seed = seeds::get("unsynced_hardstate");
     let line = format!("swarm --seed {seed} --plant {PLANT} --runs 40");
     let [one, same] = [(), ()].map(|()| shrunk(&line));
@@ -88,14 +92,14 @@ fn what_comes_out_depends_on_no_clock() {
 }
 
 #[test]
-fn a_seed_that_passes_is_not_shrunk() {
+fn passing_seed_is_not_shrunk() {
     let output = wavetank(&["shrink", "leader_crash", "--seed", "0"]);
     let says = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(64), "{says}");
     assert!(says.contains("nothing to shrink"), "{says}");
 }
 
-/// A folder of its own with the scenarios and profiles of the project.
+/// Creates a scratch directory with a copy of the project's scenarios and profiles.
 fn project(name: &str) -> PathBuf {
     let dir = scratch(name);
     for folder in ["sim/scenarios", "sim/profiles"] {
@@ -108,7 +112,7 @@ fn project(name: &str) -> PathBuf {
     dir
 }
 
-/// The exit code of a command in a folder, what it printed last as JSON, and what it complained of.
+/// Runs a command in `dir`. Returns its exit code, its last JSON line and its stderr.
 fn in_folder(dir: &Path, line: &str) -> (i32, Value, String) {
     let arguments: Vec<&str> = line.split_whitespace().chain(["--format", "json"]).collect();
     let output = command(dir, &arguments).output().expect("the program runs");
@@ -118,7 +122,7 @@ fn in_folder(dir: &Path, line: &str) -> (i32, Value, String) {
 }
 
 #[test]
-fn a_kept_plan_with_a_plant_has_to_fail() {
+fn saved_plan_with_an_injected_bug_must_fail() {
     let dir = project("shrink-kept");
     let seed = seeds::get("unsynced_hardstate");
     let line = format!("shrink swarm --seed {seed} --plant {PLANT} --runs 10 --keep");
@@ -128,7 +132,7 @@ fn a_kept_plan_with_a_plant_has_to_fail() {
     let file = format!("faults/plans/swarm-{check}-{seed}.toml");
     assert_eq!(object["plan"], file.as_str());
     let path = dir.join(&file);
-    let plan = fs::read_to_string(&path).expect("the kept plan");
+    let plan = fs::read_to_string(&path).expect("the saved plan exists");
 
     let sweep = |scenario: &str| in_folder(&dir, &format!("sweep {scenario} --seeds 0..1"));
     let (code, last, says) = sweep("swarm");
@@ -136,7 +140,7 @@ fn a_kept_plan_with_a_plant_has_to_fail() {
     assert_eq!((code, &kept["status"]), (0, &"caught".into()), "{kept} {says}");
     assert_eq!(kept["stale"], Value::Array(Vec::new()));
 
-    // Other surroundings: it is caught all the same, and renewed if that is asked for.
+    // With a stale envelope, the bug is still caught, and `--keep` updates the envelope.
     fs::write(&path, plan.replace("nodes = \"", "nodes = \"other")).unwrap();
     let (code, last, _) = sweep("swarm");
     let kept = &last["summary"]["kept"][0];
@@ -146,7 +150,8 @@ fn a_kept_plan_with_a_plant_has_to_fail() {
     assert_eq!(last["summary"]["kept"][0]["renewed"], true);
     assert_eq!(fs::read_to_string(&path).unwrap(), plan);
 
-    // Another plant trips no such check: it has to where nothing has changed, and may miss after changes.
+    // A different bug does not fail the expected check. That is an error if the envelope is
+    // current, and tolerated if it is stale.
     let other = plan.replace(PLANT, EASY);
     fs::write(&path, &other).unwrap();
     let (code, last, _) = sweep("swarm");
@@ -157,14 +162,14 @@ fn a_kept_plan_with_a_plant_has_to_fail() {
     let kept = &last["summary"]["kept"][0];
     assert_eq!((code, &kept["status"], &kept["renewed"]), (0, &"missed".into(), &false.into()));
 
-    // It is an untrusted file, and none of another scenario's business.
+    // A plan is validated as untrusted input, and does not affect other scenarios.
     fs::write(&path, plan.replace("class = \"", "class = \"un")).unwrap();
     let (code, _, says) = sweep("swarm");
     assert_eq!(code, 65);
     assert!(says.contains("expect.class: no class of failure `unsafety`"), "{says}");
     assert_eq!(sweep("leader_crash").0, 0);
 
-    // One of other sources may not even parse: it is told, and no end of the sweep.
+    // A plan from another source version may not even parse. The sweep reports that and continues.
     let other = plan.replace("class = \"", "class = \"un").replace("nodes = \"", "nodes = \"other");
     fs::write(&path, other).unwrap();
     let (code, last, says) = sweep("swarm");
@@ -175,7 +180,7 @@ fn a_kept_plan_with_a_plant_has_to_fail() {
 }
 
 #[test]
-fn a_kept_plan_that_still_fails_fails_the_sweep() {
+fn saved_plan_that_still_fails_fails_the_sweep() {
     let dir = project("shrink-fails");
     let from = root().join("sim/tests/drifting_leader.toml");
     fs::copy(from, dir.join("sim/scenarios/drifting_leader.toml")).unwrap();
@@ -185,18 +190,18 @@ fn a_kept_plan_that_still_fails_fails_the_sweep() {
     let line = format!("shrink drifting_leader --seed {seed} {set} --runs 10 --keep");
     let (code, object, says) = in_folder(&dir, &line);
     assert_eq!(code, 0, "{says}");
-    // The sweep itself has the right value; the plan has its own.
+    // The sweep uses the correct `lease_drift`, but the plan has its own value.
     let (code, last, _) = in_folder(&dir, "sweep drifting_leader --seeds 0..1");
     let kept = &last["summary"]["kept"][0];
     assert_eq!((code, &kept["status"]), (1, &"fails".into()), "{kept}");
     assert_eq!(last["summary"]["exit"], 1);
-    let again = kept["again"].as_str().expect("a line to paste");
+    let again = kept["again"].as_str().expect("a rerun command");
     assert!(again.contains("--set lease_drift=0% --plan faults/plans/drifting_leader-"), "{again}");
     assert_eq!(kept["check"], object["check"]);
 }
 
 #[test]
-fn a_plant_is_searched_for_in_twenty_ranges() {
+fn injected_bug_is_searched_for_in_twenty_seed_ranges() {
     let line = format!("plants {EASY} --seeds 0..200 --shrink-budget 0s");
     let object = json(&line).remove(0);
     let plant = &object["plants"][0];
@@ -212,7 +217,7 @@ fn a_plant_is_searched_for_in_twenty_ranges() {
     assert!(low < Some(number("rate")) && Some(number("rate")) <= high, "{plant}");
     assert_eq!((&object["ranges"], &object["cut_short"]), (&20.into(), &false.into()));
 
-    // Nobody catches a change that breaks nothing, and that takes longer than two seeds.
+    // A harmless change is never caught, so its detection time exceeds the two seeds in each range.
     let line = "plants neutral_heartbeat_twice --seeds 0..40 --shrink-budget 0s --format json";
     let output = wavetank(&line.split_whitespace().collect::<Vec<_>>());
     assert_eq!(output.status.code(), Some(5));

@@ -1,7 +1,8 @@
-//! Every way in which the store keeps a value, as a whole run shows it. Under faults that make nodes come and
-//! go, whatever is drawn: encodings, batches that are given up early, tables on pages, tables that are closed
-//! too early. And in calm runs by figures: how far a pattern compresses, what is written where, how large
-//! batches are, and what a client does that tries nothing twice.
+//! End-to-end tests of every way in which the store can keep a value. Runs with crashing and
+//! restarting nodes sample the options at random: encodings, batches that are abandoned early,
+//! paged tables, and tables that are closed too early. Fault-free runs check metrics: compression
+//! ratios, bytes written to each file, batch sizes, and the behaviour of a client that never
+//! retries.
 
 use serde_json::Value;
 
@@ -20,7 +21,7 @@ fn calm(settings: &str) -> Value {
 }
 
 #[test]
-fn whatever_the_way_nothing_is_lost_or_done_twice() {
+fn no_storage_option_loses_or_duplicates_writes() {
     let out = program::scratch("stored");
     let line = format!("sweep sim/tests/stored.toml --seeds 0..30 --out {}", out.display());
     let runs = program::json(&line);
@@ -29,7 +30,7 @@ fn whatever_the_way_nothing_is_lost_or_done_twice() {
     assert!(failed.is_empty(), "{failed:?}");
     let most =
         |name: &str| seeds.iter().filter_map(|o| o["measures"][name].as_f64()).fold(0.0, f64::max);
-    // Each of the ways was taken, and each of the accidents happened.
+    // Every storage option and every failure path was exercised.
     for name in
         ["batch_mean", "log_ratio", "table_written_bytes", "applied_after_close", "unknowns"]
     {
@@ -37,18 +38,18 @@ fn whatever_the_way_nothing_is_lost_or_done_twice() {
     }
 }
 
-/// Without it a node gave up over a full disk in 50 seeds of 400, 3 of them among these.
+/// Before the fix, a node stopped on a full disk in 50 of 400 seeds, including 3 of these 10.
 #[test]
-fn a_table_that_finds_no_room_waits_for_some() {
+fn table_waits_for_space_on_a_full_disk() {
     let out = program::scratch("stored_room");
     let line = format!("sweep swarm --set table=pages --seeds 0..10 --out {}", out.display());
     let summary = program::json(&line).pop().expect("a summary");
     assert_eq!(summary["summary"]["failed"], 0, "{summary}");
 }
 
-/// Snapshots that rest on others are taken, sent, torn and restored, and nothing differs afterwards.
+/// Delta snapshots are taken, sent, torn and restored, and all replicas end in the same state.
 #[test]
-fn chains_of_snapshots_come_to_the_same_state() {
+fn delta_snapshot_chains_restore_the_same_state() {
     let out = program::scratch("deltas");
     let line = format!("sweep sim/tests/deltas.toml --seeds 0..20 --out {}", out.display());
     let runs = program::json(&line);
@@ -59,7 +60,7 @@ fn chains_of_snapshots_come_to_the_same_state() {
 }
 
 #[test]
-fn a_pattern_compresses_as_far_as_its_noise_lets_it() {
+fn compression_ratio_depends_on_the_random_fraction() {
     let ratio = |share: &str| {
         let settings = format!("--set encoding=lz4 --set random_share={share}");
         measure(&calm(&settings), "log_ratio")
@@ -75,9 +76,9 @@ fn a_pattern_compresses_as_far_as_its_noise_lets_it() {
 }
 
 #[test]
-fn pages_are_written_twice_and_a_log_of_blocks_is_small() {
+fn pages_are_written_twice_and_the_compressed_log_is_small() {
     let run = calm("--set encoding=lz4 --set table=pages");
-    // 100 values of 1 MB in 123 pages each; the journal is emptied at every ninth.
+    // 100 values of 1 MB take 123 pages each. The journal is emptied after every ninth value.
     let pages = |n: f64| n * 123.0 * 8192.0;
     assert_eq!(measure(&run, "table_written_bytes"), pages(100.0 + 99.0));
     assert_eq!(measure(&run, "table_bytes_max"), pages(100.0));
@@ -93,13 +94,17 @@ fn fresh_buffers_are_allocated_for_each_value_and_pooled_ones_once() {
     };
     let pooled = allocated("pooled");
     let fresh = allocated("fresh");
-    assert!(pooled < 2e6, "one buffer of 1 MB: {pooled}");
-    // A request, a decoded command and a document of 1 MB for each of 100 values; what is encoded is small.
-    assert!((300e6..302e6).contains(&fresh), "a leader allocates three times for each: {fresh}");
+    assert!(pooled < 2e6, "expected one buffer of 1 MB: {pooled}");
+    // Each of the 100 values needs 1 MB each for the request, the decoded command and the document.
+    // The encoded form is small.
+    assert!(
+        (300e6..302e6).contains(&fresh),
+        "the leader should allocate three buffers per value: {fresh}"
+    );
 }
 
 #[test]
-fn a_client_that_tries_nothing_twice_counts_what_it_did_not_get_done() {
+fn client_without_retries_counts_failed_writes() {
     let failed = |repeats: &str| {
         let run = program::run(&format!("leader_crash --seed 3 --set repeats={repeats}"));
         assert_eq!(run["verdict"], "pass", "{run}");
@@ -109,13 +114,13 @@ fn a_client_that_tries_nothing_twice_counts_what_it_did_not_get_done() {
     assert_eq!(failed("on"), 0.0);
     assert!(
         failed("off") >= 10.0,
-        "each of ten clients loses what it had asked the old leader for"
+        "each of the ten clients should lose its pending request to the old leader"
     );
 }
 
 /// Batches fill only in runs where most clients find the leader at about the same time.
 #[test]
-fn the_loop_fills_batches_up_to_their_bounds_in_some_seed() {
+fn batches_fill_up_to_their_limits_in_some_seed() {
     let mean = |seed: u64, settings: &str| {
         let line =
             format!("sim/tests/stored_calm.toml --seed {seed} --set writes=batched {settings}");

@@ -59,7 +59,7 @@ fn crates_depend_downwards_only() {
 #[test]
 fn the_kernel_does_not_print() {
     for (module, code) in modules("sim/kernel/src") {
-        // A worker answers its parent on stdout.
+        // A worker responds to its parent on stdout.
         let printing = ["println!", "print!", "stderr()", "stdout()"];
         let found = printing.iter().find(|word| code.contains(**word));
         assert!(found.is_none() || module == ["worker", "child"], "{module:?} uses {found:?}");
@@ -67,7 +67,7 @@ fn the_kernel_does_not_print() {
 }
 
 #[test]
-fn import_cycles_are_those_that_the_manual_explains() {
+fn import_cycles_match_the_manual() {
     let manual = fs::read_to_string(Path::new(ROOT).join("sim/docs/architecture.md")).unwrap();
     let mut roots = files("rs");
     roots.retain(|path| path.ends_with("lib.rs") || path.ends_with("nodes/program/mod.rs"));
@@ -83,13 +83,17 @@ fn import_cycles_are_those_that_the_manual_explains() {
         let modules = modules(directory);
         assert!(!modules.is_empty(), "{name} has no modules");
         if !explained.iter().flatten().any(|module| module == "*") {
-            assert_eq!(cycles(&modules), explained, "{name}: found, and explained");
+            assert_eq!(
+                cycles(&modules),
+                explained,
+                "{name}: the import cycles (left) differ from those in the manual (right)"
+            );
         }
     }
 }
 
 #[test]
-fn a_cycle_is_found_at_any_depth_and_in_any_spelling() {
+fn cycles_are_found_at_any_depth_and_in_any_import_syntax() {
     let find = |sources: &[(&str, &str)]| -> Vec<String> {
         let module = |path: &str| path.split("::").map(str::to_string).collect();
         let modules = sources.iter().map(|(path, code)| (module(path), code.to_string()));
@@ -111,7 +115,7 @@ type Cycle = BTreeSet<String>;
 
 type Module = Vec<String>;
 
-/// The code of a crate's modules by path, without comments and tests.
+/// Returns the code of a crate's modules by path, without comments and tests.
 fn modules(directory: &str) -> BTreeMap<Module, String> {
     let mut modules = BTreeMap::new();
     for file in files("rs") {
@@ -158,7 +162,8 @@ fn expand<'a>(mut code: &'a str, mut path: Module, paths: &mut Vec<Module>) -> &
     }
 }
 
-/// The items that modules re-export from their children: the path of the re-export, and that of the item.
+/// Returns the items that modules re-export from their children, as a map from the re-export's path
+/// to the item's path.
 fn re_exports(modules: &BTreeMap<Module, String>) -> BTreeMap<Module, Module> {
     let mut items = BTreeMap::new();
     for (module, code) in modules {
@@ -179,7 +184,7 @@ fn re_exports(modules: &BTreeMap<Module, String>) -> BTreeMap<Module, Module> {
     items
 }
 
-/// The imports between sibling modules. A module counts with all of its children.
+/// Returns the imports between sibling modules. A module includes all of its children.
 fn imports(modules: &BTreeMap<Module, String>) -> BTreeSet<(String, String)> {
     let re_exports = re_exports(modules);
     let mut edges = BTreeSet::new();

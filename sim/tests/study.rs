@@ -1,6 +1,7 @@
-//! `study`: what the small study prints, in all three forms, is golden; one that is ended in the middle and
-//! typed again leaves and prints what an undisturbed one does, byte for byte; cells run on common random
-//! numbers; what is typed or written wrong is refused with the nearest word.
+//! Tests `study`. The output of a small study matches golden files in all three formats. An
+//! interrupted and resumed study stores and prints byte for byte the same as an uninterrupted one.
+//! Cells use common random numbers. Invalid arguments and files are rejected with the closest valid
+//! name.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -26,7 +27,7 @@ fn stdout(output: &Output) -> String {
 }
 
 #[test]
-fn the_small_study_is_golden_in_all_forms() {
+fn small_study_is_golden_in_all_formats() {
     let out = scratch("study-golden");
     let small = ["--seeds", "0..4", "--set", "heartbeat=25ms"];
     for (form, file) in [("human", "study.txt"), ("json", "study.json"), ("csv", "study.csv")] {
@@ -37,12 +38,12 @@ fn the_small_study_is_golden_in_all_forms() {
 }
 
 #[test]
-fn the_object_has_what_is_documented() {
+fn json_output_has_the_documented_fields() {
     let small = ["--seeds", "0..3", "--set", "heartbeat=25ms", "election_timeout=200ms..400ms"];
     let output = study(&scratch("study-json"), &[&small[..], &["--format", "json"]].concat());
     let object = json_lines(stdout(&{ output }.output().unwrap()).as_bytes()).remove(0);
     let cells = object["cells"].as_array().unwrap();
-    assert_eq!(cells.len(), 1, "every parameter is set: one cell");
+    assert_eq!(cells.len(), 1, "with every parameter set, there should be one cell");
     let cell = &cells[0];
     assert_eq!(cell["params"]["election_timeout"], "200ms..400ms");
     assert_eq!((&cell["seeds"], &object["units"]["outage"]), (&3.into(), &"ms".into()));
@@ -61,7 +62,7 @@ fn finished(out: &Path) -> usize {
 }
 
 #[test]
-fn an_interrupted_study_goes_on_and_ends_the_same() {
+fn interrupted_study_resumes_with_the_same_results() {
     let small = ["--seeds", "0..6", "--format", "json", "--jobs", "1"];
     let broken_off = scratch("study-broken");
     let whole = scratch("study-whole");
@@ -71,18 +72,21 @@ fn an_interrupted_study_goes_on_and_ends_the_same() {
         let child = running.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let begun = Instant::now();
         while finished(&broken_off) < before + 5 {
-            assert!(begun.elapsed() < Duration::from_secs(60), "no run is finished");
+            assert!(begun.elapsed() < Duration::from_secs(60), "too few runs finished within 60 s");
             sleep(Duration::from_millis(5));
         }
         let sent = Instant::now();
         let kill = Command::new("kill").args([signal, &child.id().to_string()]).status();
         assert!(kill.unwrap().success());
         let output = child.wait_with_output().unwrap();
-        assert!(sent.elapsed() < Duration::from_secs(3), "it ends soon");
+        assert!(sent.elapsed() < Duration::from_secs(3), "the study should exit within 3 s");
         if signal == "-INT" {
             assert_eq!(output.status.code(), Some(130), "{output:?}");
         }
-        assert!(output.stdout.is_empty(), "half a table is none: {output:?}");
+        assert!(
+            output.stdout.is_empty(),
+            "an interrupted study must not print a partial table: {output:?}"
+        );
     }
     let there = finished(&broken_off);
     assert!((10..48).contains(&there), "{there}");
@@ -100,7 +104,8 @@ fn an_interrupted_study_goes_on_and_ends_the_same() {
     assert!(String::from_utf8_lossy(&again.stderr).contains("; 0 runs in"), "{again:?}");
 }
 
-/// What clients asked for under a seed, and when their first requests left: by client and operation.
+/// Runs seed 3 with the given election timeout. Returns the sampled plan, and the key of each put
+/// by (client, operation).
 fn load(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), String>) {
     let set = format!("election_timeout={timeout}");
     let scenario = "slow_links_tempt_voters";
@@ -123,7 +128,7 @@ fn load(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), String>) {
 }
 
 #[test]
-fn a_seed_brings_the_same_load_and_faults_to_every_cell() {
+fn seed_gives_every_cell_the_same_workload_and_faults() {
     let (plan, few) = load("100ms..200ms");
     let (other_plan, many) = load("600ms..1200ms");
     assert!(plan.len() > 2, "{plan:?}");
@@ -137,7 +142,7 @@ fn a_seed_brings_the_same_load_and_faults_to_every_cell() {
 }
 
 #[test]
-fn what_is_typed_wrong_is_refused() {
+fn invalid_arguments_are_rejected() {
     let out = scratch("study-wrong");
     let cases: [(&[&str], i32, &str); 9] = [
         (&["--set", "election_timeot=1s..2s"], 64, "did you mean `election_timeout`?"),
@@ -164,7 +169,7 @@ fn what_is_typed_wrong_is_refused() {
 }
 
 #[test]
-fn a_file_that_is_wrong_is_refused_with_its_place() {
+fn invalid_study_file_is_rejected_with_its_location() {
     let dir = scratch("study-file");
     let text = fs::read_to_string(root().join(format!("sim/studies/{STUDY}.toml"))).unwrap();
     let file = dir.join("mine.toml");
@@ -173,11 +178,11 @@ fn a_file_that_is_wrong_is_refused_with_its_place() {
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(65), "{told}");
     assert!(told.contains("mine.toml:") && told.contains("`no_leader_max`"), "{told}");
-    assert_eq!(told.lines().count(), 1, "one slip, one complaint: {told}");
+    assert_eq!(told.lines().count(), 1, "one mistake should cause one error: {told}");
 }
 
 #[test]
-fn what_a_file_names_wrong_is_not_blamed_on_what_was_typed() {
+fn errors_in_the_file_are_not_attributed_to_arguments() {
     let dir = scratch("study-names");
     let text = fs::read_to_string(root().join(format!("sim/studies/{STUDY}.toml"))).unwrap();
     let file = dir.join("mine.toml");
@@ -196,7 +201,7 @@ fn what_a_file_names_wrong_is_not_blamed_on_what_was_typed() {
 }
 
 #[test]
-fn failed_runs_are_named_with_how_to_see_them() {
+fn failed_runs_are_listed_with_a_rerun_command() {
     let out = scratch("study-vacuous");
     let few = ["--seeds", "0..2", "--set", "heartbeat=25ms", "min_acks=100000000"];
     let text = |form: &str| {
@@ -218,15 +223,15 @@ fn failed_runs_are_named_with_how_to_see_them() {
     let csv = text("csv");
     let head: Vec<&str> = csv.lines().next().unwrap().split(',').collect();
     assert!(head.ends_with(&["failed", "broken", "front", "recommended"]), "{head:?}");
-    assert_eq!(csv.lines().count(), 1 + 4 * 3, "a line for each cell and column: {csv}");
+    assert_eq!(csv.lines().count(), 1 + 4 * 3, "expected a line for each cell and column: {csv}");
 }
 
 #[test]
-fn runs_of_another_program_go_when_one_begins_anew() {
+fn fresh_drops_runs_of_another_build() {
     let out = scratch("study-foreign");
     let one = ["--seeds", "0..1", "--set", "heartbeat=25ms", "election_timeout=1s..2s"];
     let page = stdout(&study(&out, &one).output().unwrap());
-    assert!(!page.contains('['), "one seed has no interval: {page}");
+    assert!(!page.contains('['), "a single seed should have no confidence interval: {page}");
     fs::write(out.join("envelope.json"), "{}").unwrap();
     let output = study(&out, &one).output().unwrap();
     assert_eq!(output.status.code(), Some(65), "{output:?}");
@@ -237,7 +242,7 @@ fn runs_of_another_program_go_when_one_begins_anew() {
 }
 
 #[test]
-fn lists_and_explanations_know_studies() {
+fn list_show_and_explain_cover_studies() {
     let output = command(root(), &["list", "--format", "json"]).output().unwrap();
     let words: Value = json_lines(stdout(&output).as_bytes()).remove(0);
     let studies = words["studies"].as_array().unwrap();
@@ -250,7 +255,7 @@ fn lists_and_explanations_know_studies() {
 }
 
 #[test]
-fn any_key_of_any_scenario_is_varied_on_any_machine() {
+fn any_key_of_any_scenario_can_be_varied_on_any_profile() {
     let dir = scratch("study-typed").display().to_string();
     json(&format!("probe --fsync 20ms..20ms --out {dir}/slow.toml"));
     fs::write(format!("{dir}/mine.toml"), "title = \"Mine\"\nlike = \"leader_crash\"\n").unwrap();
@@ -263,7 +268,7 @@ fn any_key_of_any_scenario_is_varied_on_any_machine() {
             .map(|cell| (cell["measures"]["write_p50"]["mean"].as_f64().unwrap() / 10.0).floor())
             .collect()
     };
-    // In tens of ms: two round trips, a sync, and what is varied.
+    // In tens of milliseconds: two round trips, an fsync, and the varied delay.
     let asked = format!("--vary disk_operation=0ms,10ms --profile {dir}/slow.toml --rtt 15ms");
     assert_eq!(p50(format!("{dir}/mine.toml {asked}")), [5.0, 6.0]);
     let one = "--set heartbeat=25ms --vary election_timeout=200ms..400ms";

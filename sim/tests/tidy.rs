@@ -34,7 +34,8 @@ fn report(broken: Vec<String>) {
     assert!(broken.is_empty(), "\n{}", broken.join("\n"));
 }
 
-/// The Rust files under `top` that their parent module does not declare. `crate_root` is a file name in `top`.
+/// Returns the Rust files under `top` that their parent module does not declare. `crate_root` is a
+/// file name in `top`.
 fn undeclared_modules(top: &str, crate_root: &str) -> Vec<String> {
     let top = root().join(top);
     let crate_root = top.join(crate_root);
@@ -62,7 +63,7 @@ fn undeclared_modules(top: &str, crate_root: &str) -> Vec<String> {
 }
 
 #[test]
-fn one_word_is_one_file_and_one_registry_line() {
+fn every_fault_workload_and_check_file_is_declared() {
     let crates = ["faults", "workloads", "sim/checks"];
     report(crates.iter().flat_map(|top| undeclared_modules(top, "lib.rs")).collect());
 }
@@ -73,14 +74,14 @@ fn every_test_file_is_compiled() {
     let tests =
         ["faults/tests", "nodes/tests", "nodes/store/tests", "sim/host/tests", "sim/judge/tests"];
     let mut broken = undeclared_modules("sim/tests", "main.rs");
-    // A crate of its own.
+    // `released_api` is a separate crate.
     broken.retain(|line| !line.starts_with("sim/tests/released_api/"));
     broken.extend(tests.iter().flat_map(|top| undeclared_modules(top, "main.rs")));
     report(broken);
 }
 
 #[test]
-fn nothing_is_left_over() {
+fn no_debug_or_todo_markers_remain() {
     let words = ["todo!(", "unimplemented!(", "dbg!(", "#[ignore", "FIXME", "XXX"];
     let mut broken = Vec::new();
     for path in files("rs").into_iter().filter(|p| !p.ends_with("tidy.rs")) {
@@ -102,7 +103,11 @@ fn scenarios_keep_hardware_in_profiles() {
         for (i, line) in text.lines().enumerate() {
             let key = line.split('=').next().unwrap_or("").trim();
             if key.starts_with("profile.") || key.starts_with("[profile") {
-                broken.push(format!("{}:{}: a constant of the machine", name(&path), i + 1));
+                broken.push(format!(
+                    "{}:{}: hardware constants belong in a profile",
+                    name(&path),
+                    i + 1
+                ));
             }
         }
     }

@@ -1,6 +1,7 @@
-//! What people read: the failing page of a planted defect as golden text, what the manual shows of runs, the
-//! shape of the tour, and every command that the manual, the help, the tour or a story prints, extracted and
-//! run. `sim/regenerate` rewrites the golden file, the transcripts and the quoted seeds.
+//! Tests human-readable output: the failure report for an injected bug (a golden file), the
+//! transcripts in the manual, and the layout of the tour. It also extracts and runs every command
+//! printed in the manual, the help, the tour or a run's report. `sim/regenerate` rewrites the
+//! golden file, the transcripts and the quoted seeds.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,19 +19,20 @@ fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// How pages and the program itself say it is started.
+/// The command prefix that the manual and the program's output use.
 const PROGRAM: &str = "cargo wavetank ";
-/// The command that takes no arguments.
+/// The command that runs the tour. It takes no arguments.
 const TOUR: &str = "cargo run --release";
 
 fn failing_page(seed: u64) -> Output {
     wavetank(&["run", "swarm", "--seed", &seed.to_string(), "--plant", "vote_before_fsync"])
 }
 
-/// The failing seed of the manual, which other tests use too. They need a forgotten vote as the only
-/// violation, a story that shows the power loss, an undisturbed first term, and neighbours that pass.
+/// Finds the failing seed that the manual and other tests use. It needs a forgotten vote as its
+/// only violation, a timeline that shows the power loss, an undisturbed first term, and adjacent
+/// seeds that pass.
 #[test]
-fn a_vote_is_forgotten_in_some_seed() {
+fn vote_is_forgotten_in_some_seed() {
     let run = |seed: u64| program::run(&format!("swarm --seed {seed} --plant vote_before_fsync"));
     let seed = seeds::find("forgotten_vote", 1..3000, |seed| {
         let outcome = run(seed);
@@ -47,7 +49,7 @@ fn a_vote_is_forgotten_in_some_seed() {
 }
 
 #[test]
-fn the_failing_page_of_a_plant_is_golden() {
+fn failure_report_of_an_injected_bug_is_golden() {
     let output = failing_page(seeds::get("forgotten_vote"));
     assert_eq!(output.status.code(), Some(1));
     let mask = |line: &str| match line.split_once("; digest ") {
@@ -67,7 +69,8 @@ fn transcripts_in_the_manual_are_golden() {
     for transcript in all {
         let words: Vec<&str> = transcript.arguments.split_whitespace().collect();
         let printed = match words[..] {
-            // What it takes half a minute to say stands here, and `update-results --check` says it again.
+            // A study takes half a minute, so use its stored output. `update-results --check`
+            // verifies that file.
             ["study", name] => {
                 let result = format!("results/studies/{name}.txt");
                 fs::read_to_string(root().join(result)).unwrap()
@@ -79,7 +82,8 @@ fn transcripts_in_the_manual_are_golden() {
     }
 }
 
-/// The manual's first scenario, which its pages call `mine.toml`, in a folder of that name.
+/// Writes the manual's first scenario to `mine.toml`, its name in the manual, in the scratch
+/// directory `dir`. Returns the path.
 fn mine(folder: &str) -> String {
     let page = fs::read_to_string(root().join("sim/docs/scenarios.md")).unwrap();
     let path = scratch(folder).join("mine.toml").display().to_string();
@@ -87,9 +91,10 @@ fn mine(folder: &str) -> String {
     path
 }
 
-/// The scenario to start from; and where its load is over early, so are its faults, as the page says.
+/// The starter scenario injects two faults. If its load phase ends early, so do its faults, as the
+/// manual states.
 #[test]
-fn the_first_scenario_of_the_manual_strikes_twice() {
+fn first_scenario_of_the_manual_injects_two_faults() {
     let path = mine("manual");
     let page = |sets: &[&str]| {
         let output = wavetank(&[&["run", &path, "--no-cure"], sets].concat());
@@ -102,7 +107,7 @@ fn the_first_scenario_of_the_manual_strikes_twice() {
     assert!(early.contains("for 60000.000 ms   over after "), "{early}");
 }
 
-/// Every scenario, study and plan that a page has in full can be read.
+/// Every complete scenario, study and plan in the manual is valid.
 #[test]
 fn files_in_the_manual_are_accepted() {
     let path = scratch("manual_files").join("mine.toml").display().to_string();
@@ -134,12 +139,13 @@ fn files_in_the_manual_are_accepted() {
     assert!(seen >= 5, "{seen} files");
 }
 
-/// The page on scenarios has every key but those of machines, nodes, loads and faults, which `explain` has.
+/// `scenarios.md` documents every key except those of profiles, nodes, workloads and faults, which
+/// `explain` covers.
 #[test]
-fn the_manual_has_every_key_of_a_scenario() {
+fn manual_documents_every_scenario_key() {
     let page = fs::read_to_string(root().join("sim/docs/scenarios.md")).unwrap();
     let shown = stdout(&wavetank(&["show", "leader_crash"]));
-    // What a long value goes on with stands further to the right.
+    // Continuation lines of a long value are indented further, and yield an empty key.
     let keys = shown.lines().skip(3).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let keys = keys.filter(|key| !key.is_empty());
     let elsewhere = ["profile.", "cluster.config.", "workload."];
@@ -149,9 +155,9 @@ fn the_manual_has_every_key_of_a_scenario() {
     }
 }
 
-/// The page on output has every field of a run, and of a sweep's summary.
+/// `output.md` documents every field of a run and of a sweep's summary.
 #[test]
-fn the_manual_has_every_field_of_the_output() {
+fn manual_documents_every_output_field() {
     let page = fs::read_to_string(root().join("sim/docs/output.md")).unwrap();
     let out = scratch("manual_sweep").display().to_string();
     let lines = json(&format!("sweep leader_crash --seeds 0..1 --out {out}"));
@@ -161,10 +167,10 @@ fn the_manual_has_every_field_of_the_output() {
     }
 }
 
-/// Links, folders and files that pages name are there, and so are the functions by which one of them tells
-/// how a put goes through the layers.
+/// The links, directories and files that the manual mentions exist. So do the functions that
+/// `architecture.md` names when it follows a put through the layers.
 #[test]
-fn what_the_manual_names_is_there() {
+fn links_paths_and_functions_in_the_manual_exist() {
     let read = |path: &PathBuf| fs::read_to_string(path).unwrap();
     let sources: String = tidy::files("rs").iter().map(read).collect();
     let tops = ["sim/", "nodes/", "workloads/", "faults/", "results/", ".ci/"];
@@ -186,11 +192,11 @@ fn what_the_manual_names_is_there() {
                 missing.push(code);
             }
         }
-        assert!(missing.is_empty(), "{name} names what is not there: {missing:?}");
+        assert!(missing.is_empty(), "{name} refers to items that do not exist: {missing:?}");
     }
 }
 
-/// Whether the program that a command would simulate, if any, is available.
+/// Returns whether the program that a command would simulate, if any, is available.
 fn can_run(words: &[&str]) -> bool {
     let program = words.iter().position(|w| *w == "--").and_then(|at| words.get(at + 1));
     let program = program.or(words.get(1).filter(|_| words[0] == "check-program"));
@@ -200,7 +206,8 @@ fn can_run(words: &[&str]) -> bool {
     })
 }
 
-/// Whether a program is installed. If not, reports `subject` as skipped; CI installs all that the manual names.
+/// Returns whether `program` is installed. If not, reports `subject` as skipped. CI installs every
+/// program that the manual uses.
 fn is_installed(program: &str, subject: &str) -> bool {
     // Exit code 5 means that the program exists, but may make an unsupported system call.
     let installed = matches!(wavetank(&["check-program", program]).status.code(), Some(0 | 5));
@@ -210,8 +217,8 @@ fn is_installed(program: &str, subject: &str) -> bool {
     installed
 }
 
-/// Everything in a text that reads like a command of this program without placeholders. What it shows of runs
-/// is compared elsewhere.
+/// Extracts every `wavetank` command without placeholders from `text`. Skips transcripts, which
+/// another test compares.
 fn commands(text: &str) -> Vec<Vec<String>> {
     let mut found = Vec::new();
     for (i, _) in text.match_indices(PROGRAM).filter(|(i, _)| !text[..*i].ends_with("$ ")) {
@@ -227,8 +234,9 @@ fn commands(text: &str) -> Vec<Vec<String>> {
     found
 }
 
-/// They write into the work tree, want a file or take minutes; `.ci/run --full` has `update-results --check`,
-/// which reproduces each report, and other tests have the rest.
+/// Commands with these arguments are not run here, because they write to the work tree, need a file
+/// or take minutes. `.ci/run --full` runs `update-results --check`, which reproduces each report,
+/// and other tests cover the rest.
 const ELSEWHERE: [&str; 5] =
     ["update-results", "reproduce", "--keep", "--update-results", "FILE.jsonl"];
 
@@ -246,8 +254,8 @@ fn every_printed_command_runs() {
         if words.iter().any(|w| ELSEWHERE.contains(&w.as_str())) {
             continue;
         }
-        // Those that take minutes are typed as they are printed, and then told to do less: a word or an
-        // option that is refused is refused all the same.
+        // Run slow commands as printed, with extra options that reduce the work. An invalid name or
+        // option is still rejected.
         let less: &[&str] = match words[0].as_str() {
             "plants" => &["--seeds", "0..20", "--budget", "1ns"],
             "calibrate" => &["--rounds", "3"],
@@ -272,12 +280,12 @@ fn every_printed_command_runs() {
         let own = words.iter().map(|word| if word == "mine.toml" { &mine } else { word });
         let arguments: Vec<&str> = own.map(String::as_str).collect();
         let code = wavetank(&arguments).status.code();
-        // Two runs that part are no failure of either; what looks for a failure has done its work.
+        // `diff` exits with 4 if the runs diverge, which is expected here.
         let fine = match words[0].as_str() {
             "diff" => Some(4),
-            // Nothing was searched for in no time.
+            // The 1 ns budget is too short to find any bug.
             "plants" => Some(5),
-            // What the page shows breaks in some seeds.
+            // The manual's example fails in some seeds.
             "storm" => Some(1),
             "check-program" => code.filter(|code| [0, 5].contains(code)),
             "calibrate" if cfg!(debug_assertions) => Some(64),
@@ -288,7 +296,7 @@ fn every_printed_command_runs() {
     }
 }
 
-/// The storms of the tour: (place, scenario, cure).
+/// Returns the scenarios of the tour, as (position, scenario, fix).
 fn storms() -> Vec<(u64, String, String)> {
     let mut storms = Vec::new();
     let entries = fs::read_dir(root().join("sim/scenarios")).unwrap();
@@ -300,7 +308,11 @@ fn storms() -> Vec<(u64, String, String)> {
         };
         let name = path.file_stem().unwrap().to_string_lossy().into_owned();
         if let Some(place) = value("tour") {
-            storms.push((place.parse().unwrap(), name, value("cure").expect("a storm has a cure")));
+            storms.push((
+                place.parse().unwrap(),
+                name,
+                value("cure").expect("every tour scenario has a fix"),
+            ));
         }
     }
     storms.sort();
@@ -308,7 +320,7 @@ fn storms() -> Vec<(u64, String, String)> {
 }
 
 #[test]
-fn the_tour_shows_each_storm_above_its_cure_and_what_to_type_next() {
+fn tour_shows_each_scenario_above_its_fix_and_suggests_commands() {
     let output = wavetank(&[]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let text = stdout(&output);
@@ -322,14 +334,18 @@ fn the_tour_shows_each_storm_above_its_cure_and_what_to_type_next() {
     let expected: Vec<Vec<&str>> =
         pairs.map(|(kind, name)| vec![kind, name.as_str(), "SHOWN"]).collect();
     assert_eq!(rows, expected, "{text}");
-    let told = |l: &&str| l.starts_with("    ") || l.starts_with("  ! ");
+    let is_timeline_row = |l: &&str| l.starts_with("    ") || l.starts_with("  ! ");
     let story = text.lines().skip_while(|l| !l.starts_with("  story ")).skip(1);
-    assert_eq!(story.take_while(told).count(), 15 + 1, "15 lines and a legend\n{text}");
+    assert_eq!(
+        story.take_while(is_timeline_row).count(),
+        15 + 1,
+        "expected 15 lines and a legend\n{text}"
+    );
     assert_eq!(commands(&text).len(), 3, "{text}");
     assert!(text.lines().count() <= 46, "{text}");
     assert!(text.lines().all(|l| l.chars().count() <= 110), "{text}");
     let asked = wavetank(&["tour"]);
-    assert_eq!(text, stdout(&asked), "with and without its name");
+    assert_eq!(text, stdout(&asked), "`tour` should print the same as running without arguments");
     let lines = json("tour");
     let told: Vec<(&str, &str)> = lines
         .iter()
@@ -340,7 +356,7 @@ fn the_tour_shows_each_storm_above_its_cure_and_what_to_type_next() {
 }
 
 #[test]
-fn a_folder_without_a_storm_has_no_tour() {
+fn project_without_tour_scenarios_has_no_tour() {
     let dir = scratch("no_tour");
     fs::create_dir_all(dir.join("sim/scenarios")).unwrap();
     let scenario = root().join("sim/scenarios/leader_crash.toml");
@@ -352,7 +368,7 @@ fn a_folder_without_a_storm_has_no_tour() {
 }
 
 #[test]
-fn every_measure_of_a_run_is_explained() {
+fn every_metric_of_a_run_is_explained() {
     let run = program::run("swarm --seed 7");
     for name in run["measures"].as_object().unwrap().keys() {
         let output = wavetank(&["explain", name]);

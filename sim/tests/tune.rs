@@ -1,12 +1,13 @@
-//! `tune`: its page is golden, its answer follows from what was asked, the seed that it names shows what it
-//! says, and a system gets no number that is not its own.
+//! Tests `tune`. Its report matches a golden file, its recommendation depends on the requirements,
+//! and the seed that it cites reproduces the result. It never reports a figure for a system that
+//! the simulation does not model.
 
 use serde_json::Value;
 
 use crate::program::{command, golden, json_lines, refused, run, scratch, wavetank};
 use crate::seeds;
 
-/// Exit code and answer of a small question.
+/// Runs a small `tune`, and returns its exit code and JSON result.
 fn tuned(name: &str, more: &[&str]) -> (Option<i32>, Value) {
     let out = scratch(name).display().to_string();
     let seeds = more.iter().all(|one| !one.starts_with("--seeds")).then_some("--seeds=0..6");
@@ -16,7 +17,7 @@ fn tuned(name: &str, more: &[&str]) -> (Option<i32>, Value) {
 }
 
 #[test]
-fn the_page_is_golden() {
+fn report_is_golden() {
     let line = ["tune", "--for=etcd", "--rtt=10ms", "--rate=20/s", "--seeds=0..6", "--out=mine"];
     let output = command(&scratch("tune-golden"), &line).output().unwrap();
     assert!(output.status.success(), "{output:?}");
@@ -28,22 +29,23 @@ fn the_page_is_golden() {
 }
 
 #[test]
-fn a_stall_that_is_to_be_survived_moves_the_answer_and_its_seed_shows_why() {
+fn stall_to_survive_changes_the_recommendation_and_its_seed_shows_why() {
     let (code, said) = tuned("tune-stall", &["--for=etcd", "--survive=disk_stall 2500ms 4/month"]);
     assert_eq!(code, Some(0));
     let best = &said["recommended"];
     let today = &said["today"];
     assert!(best["settings"].as_str().unwrap().ends_with("--election-timeout=3000"), "{best}");
-    // It outlasts any time-out that etcd draws by default.
+    // The stall is longer than any election timeout that etcd can sample by default.
     assert_eq!(today["needless_per_month"]["mean"], 4.0);
     let again = run(today["again"].as_str().unwrap().split_once(" run ").unwrap().1);
     assert_eq!(again["verdict"], "shown");
     assert_eq!(again["measures"]["leader_changes"].as_f64(), Some(1.0));
 }
 
-/// All stand still for longer than any of today's time-outs, and in some seeds the leader wins again.
+/// All hosts pause for longer than any of the current timeouts, and in some seeds the leader is
+/// re-elected.
 #[test]
-fn an_election_counts_even_if_the_leader_wins_it_in_some_seed() {
+fn election_counts_even_if_the_leader_is_reelected_in_some_seed() {
     let now = "--now=heartbeat=40ms,election=200ms";
     seeds::find("leader_wins_again", (0..120).step_by(6), |first| {
         let mut range = first..first + 6;
@@ -59,7 +61,7 @@ fn an_election_counts_even_if_the_leader_wins_it_in_some_seed() {
 }
 
 #[test]
-fn consul_sits_a_stall_out_and_gets_no_number_that_is_ours() {
+fn consul_survives_a_stall_and_gets_no_figures_from_the_built_in_store() {
     let (_, said) = tuned(
         "tune-consul",
         &["--for=consul", "--survive=disk_stall 3s", "--survive=link_holds 550ms"],
@@ -71,15 +73,18 @@ fn consul_sits_a_stall_out_and_gets_no_number_that_is_ours() {
 }
 
 #[test]
-fn where_nothing_holds_nothing_is_recommended() {
+fn nothing_is_recommended_if_no_setting_survives() {
     let (code, said) =
         tuned("tune-nothing", &["--for=nomad", "--survive=pause 6s", "--survive=disk_stall 1ms"]);
-    assert_eq!(said["troubles"][2]["trouble"], "disk_stall 100ms", "a milder one does not hide it");
+    assert_eq!(
+        said["troubles"][2]["trouble"], "disk_stall 100ms",
+        "a milder stall must not replace the default one"
+    );
     assert_eq!((code, &said["recommended"]), (Some(5), &Value::Null));
 }
 
 #[test]
-fn paced_clients_keep_their_rate_over_a_long_link() {
+fn paced_clients_keep_their_rate_over_a_high_latency_link() {
     let far = "leader_crash --set link_latency=10ms..10ms chance=0% think=100ms count=600 connects_first=on";
     let [paced, not] =
         ["on", "off"].map(|paced| run(&format!("{far} paced={paced}"))["measures"].clone());
@@ -88,11 +93,11 @@ fn paced_clients_keep_their_rate_over_a_long_link() {
         (95.0..=100.0).contains(&of(&paced, "throughput")) && of(&not, "throughput") < 72.0,
         "{paced} {not}"
     );
-    assert!(of(&paced, "write_p99") < 80.0, "no write waits for a session: {paced}");
+    assert!(of(&paced, "write_p99") < 80.0, "no write should wait for a session: {paced}");
 }
 
 #[test]
-fn what_cannot_be_asked_is_refused() {
+fn invalid_arguments_are_rejected() {
     let out = scratch("tune-wrong").display().to_string();
     refused(&["tune", "--out", &out, "--survive", "disk_stal 1s"], 64, "disk_stall");
     refused(&["tune", "--for", "etcd", "--value", "2MB"], 64, "etcd takes 1536KiB at most");

@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-/// What to do about a generated file that is out of date.
+/// The advice printed when a generated file is out of date.
 pub const HINT: &str = "if the change is intended, run sim/regenerate";
 
-/// Whether `UPDATE`, or its older name `BLESS`, is set.
+/// Returns whether `UPDATE`, or its older name `BLESS`, is set.
 pub fn enabled() -> bool {
     ["UPDATE", "BLESS"].iter().any(|name| std::env::var_os(name).is_some())
 }

@@ -14,7 +14,7 @@ const BROKER: &str = "[cluster]\nnode = 'broker'\nhosts = 1\n\
                       [[workload]]\nkind = 'kafka_async'\ntopic = 'orders'\nrate = 100\n";
 const OUTAGE: &str = "[[fault]]\nkind = 'crash'\non = 'n1'\nwhen = '1s'\nlasts = '2s'\n";
 
-/// Writes a scenario with a load of 4 s and returns its path.
+/// Writes a scenario with a 4 s load phase and returns its path.
 fn scenario(name: &str, tables: &[&str]) -> String {
     let path = scratch(&format!("vacuity-{name}")).join(format!("{name}.toml"));
     let head = "title = 'A test'\nprofile = 'ssd_lan'\nduration = '4s'\n";
@@ -22,7 +22,8 @@ fn scenario(name: &str, tables: &[&str]) -> String {
     path.display().to_string()
 }
 
-/// Asserts that the scenario passes as it is, and is vacuous with each of the `--set` arguments.
+/// Asserts that the scenario passes unchanged, and is vacuous with each of the `--set` arguments in
+/// `changes`.
 fn vacuous_with(path: &str, changes: &[&str]) {
     assert_eq!(run(path)["verdict"], "pass", "{path}");
     for change in changes {
@@ -46,14 +47,15 @@ fn consumers_that_read_nothing_are_vacuous() {
         vacuous_with(&path, &["workload.1.topic=ordres"]);
         let output = wavetank(&["run", &path, "--set", "workload.1.topic=ordres"]);
         assert_eq!(output.status.code(), Some(6));
-        // Faults excuse consumers that they starve, but not a topic that no workload writes to.
+        // Consumers that are starved by faults do not make the run vacuous, but a topic that no
+        // workload writes to does.
         let starved = scenario(kind, &[BROKER, &readers, "stagger = '1h'\n", OUTAGE]);
         vacuous_with(&starved, &["workload.1.topic=ordres", "fault.0.chance=0%"]);
     }
 }
 
 #[test]
-fn one_busy_workload_does_not_cover_for_an_idle_one() {
+fn busy_workload_does_not_hide_an_idle_one() {
     let second = "[[workload]]\nkind = 'kafka_async'\ntopic = 'events'\nrate = 10\nreplicas = 1\n";
     vacuous_with(&scenario("producers", &[BROKER, second]), &["workload.1.replicas=3"]);
     for kind in ["kv_write", "kv_mixed", "await_leader"] {
@@ -63,7 +65,7 @@ fn one_busy_workload_does_not_cover_for_an_idle_one() {
 }
 
 #[test]
-fn an_operation_that_cannot_take_effect_is_vacuous() {
+fn operation_that_cannot_take_effect_is_vacuous() {
     let add = "[[workload]]\nkind = 'operate'\nact = 'add'\nmember = 'n3'\n[cluster.config]\nvoters = 2\n";
     let never = [
         "workload.1.at=9s",
@@ -77,7 +79,7 @@ fn an_operation_that_cannot_take_effect_is_vacuous() {
 }
 
 #[test]
-fn an_operation_that_faults_starve_is_not_vacuous() {
+fn operation_starved_by_faults_is_not_vacuous() {
     let remove =
         "[[workload]]\nkind = 'operate'\nat = '1500ms'\nact = 'remove'\nwithin = '500ms'\n";
     let starved = run(&scenario("starved", &[STORE, remove, &OUTAGE.replace("n1", "each")]));
@@ -85,7 +87,7 @@ fn an_operation_that_faults_starve_is_not_vacuous() {
 }
 
 #[test]
-fn a_check_whose_subject_is_missing_is_vacuous() {
+fn check_with_nothing_to_check_is_vacuous() {
     let once = "idempotent = 'on'\n[check]\nalways = ['acked_never_lost', 'idempotent_once']\n";
     vacuous_with(&scenario("idempotent", &[BROKER, once]), &["workload.0.idempotent=off"]);
     for (name, node, more) in [
@@ -118,18 +120,18 @@ fn rows_that_are_never_read_back_are_vacuous() {
 }
 
 #[test]
-fn a_trigger_on_another_nodes_event_is_refused() {
+fn trigger_on_an_event_of_another_node_kind_is_rejected() {
     let fault = |event| format!("[[fault]]\nkind = 'crash'\nwhen = {{ event = '{event}' }}\n");
     let path = scenario("trigger", &[STORE, &fault("isr_changed")]);
     refused(&["run", &path], 65, "`store` nodes record: ");
-    // The clients of a workload record their events on any kind of node.
+    // A workload's clients emit their events with any kind of node.
     let clients = BROKER.replace("broker", "store");
     let path = scenario("trigger", &[&clients, &fault("records_told")]);
     assert_eq!(wavetank(&["show", &path]).status.code(), Some(0));
 }
 
 #[test]
-fn an_outage_counts_from_the_submission_of_a_record() {
+fn outage_is_measured_from_the_submission_of_a_record() {
     let path = scenario("outage", &[BROKER, OUTAGE]);
     assert!(metric(&run(&path), "no_ack_max") >= 2000.0);
     let until_the_end = run(&format!("{path} --set fault.0.lasts=9s"));
@@ -175,7 +177,7 @@ fn every_operation_is_in_exactly_one_count() {
 }
 
 #[test]
-fn a_seed_list_that_names_no_scenario_is_refused() {
+fn seed_list_with_an_unknown_scenario_is_rejected() {
     let path = scenario("tiny", &[STORE]);
     let list = path.replace("tiny.toml", "seeds");
     let sweep = ["sweep", &path, "--seeds-from", &list, "--shard", "1/2"];
@@ -188,7 +190,7 @@ fn a_seed_list_that_names_no_scenario_is_refused() {
 }
 
 #[test]
-fn a_search_that_runs_out_of_time_says_so() {
+fn cause_reports_running_out_of_time() {
     let seed = crate::seeds::get("forgotten_vote");
     let line =
         &format!("cause swarm --seed {seed} --plant vote_before_fsync --branches 1 --rungs 2");
@@ -201,7 +203,7 @@ fn a_search_that_runs_out_of_time_says_so() {
 }
 
 #[test]
-fn the_default_settle_does_not_cap_leader_within() {
+fn default_settle_does_not_cap_leader_within() {
     let slow = "[cluster.config]\nelection_timeout = '12s..14s'\n\
                 [check]\nmin_acks = 0\neventually = ['leader_within(60s)']\n";
     let path =

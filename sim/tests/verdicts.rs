@@ -1,6 +1,6 @@
-//! What a verdict says is so: small clusters in which a verdict, a measure or a page could easily say less
-//! than happened, or more. Each scenario is the plain one below with a few lines changed, and is run under
-//! several seeds, for what is claimed here holds for all of them.
+//! Tests that verdicts are accurate, on small clusters where a verdict, metric or report could
+//! easily understate or overstate what happened. Each scenario is the base scenario below with a
+//! few lines changed. Each runs with several seeds, because the assertions hold for every seed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ within = "1s"
 seeds = 4
 "#;
 
-/// The plain scenario with something set and something added, as a file of its own.
+/// Writes the base scenario with `replacements` applied and `more` appended. Returns its path.
 fn scenario(name: &str, sets: &[(&str, &str)], more: &str) -> PathBuf {
     let mut text = PLAIN.to_string();
     for (old, new) in sets {
@@ -44,7 +44,7 @@ fn scenario(name: &str, sets: &[(&str, &str)], more: &str) -> PathBuf {
     path
 }
 
-/// Seeds of a sweep, then its summary.
+/// Runs a sweep, and returns the per-seed results and the summary.
 fn sweep(path: &Path, seeds: &str) -> (Vec<Value>, Value) {
     let out = path.with_file_name(format!("seeds-{}", seeds.replace("..", "-")));
     let mut lines =
@@ -58,9 +58,9 @@ fn page(path: &Path) -> String {
     String::from_utf8(output.stdout).expect("UTF-8")
 }
 
-/// Whoever lacks what the others had is late for ever, and that is found first.
+/// A node that has lost data never converges, so the liveness violation is detected first.
 #[test]
-fn a_loss_is_safety_though_something_was_late_before() {
+fn data_loss_is_a_safety_failure_even_after_a_liveness_violation() {
     let forgetful = "election_timeout = \"150ms..300ms\"\nack_waits_flush = \"off\"\n\
                      flush_interval = \"2min\"";
     let sets = [("election_timeout = \"150ms..300ms\"", forgetful), ("100000", "60")];
@@ -73,12 +73,12 @@ fn a_loss_is_safety_though_something_was_late_before() {
         assert_eq!(run["violations"][0]["check"], "acked_durable", "{run}");
     }
     let late = |run: &&&Value| run["violations"].as_array().is_some_and(|all| all.len() > 1);
-    assert!(failed.iter().filter(late).count() > 0, "nothing was late before");
+    assert!(failed.iter().filter(late).count() > 0, "no seed also had a liveness violation");
     assert_eq!(summary["exit"], 1);
 }
 
 #[test]
-fn faults_that_never_do_anything_fail_a_sweep_and_say_why() {
+fn faults_without_effect_fail_a_sweep_with_a_reason() {
     let wiped = "[[fault]]\nkind = \"disk_wiped\"\non = \"n2\"\nwhen = \"500ms\"\nlasts = \"100ms\"\n\
                  [check]\nalways = [\"election_safety\"]\n";
     let spared = scenario("spared", &[], wiped);
@@ -92,7 +92,11 @@ fn faults_that_never_do_anything_fail_a_sweep_and_say_why() {
         assert_eq!(run["faults"][0]["fired"], 1);
     }
     assert_eq!((&summary["exit"], &summary["idle"][0]["count"]), (&5.into(), &4.into()));
-    assert_eq!(sweep(&spared, "0..3").1["exit"], 0, "too few seeds to say so");
+    assert_eq!(
+        sweep(&spared, "0..3").1["exit"],
+        0,
+        "three seeds are too few to report ineffective faults"
+    );
     let struck = scenario("struck", &[], &format!("{wiped}[tolerates]\nforgets = 1\n"));
     let (runs, summary) = sweep(&struck, "0..4");
     assert!(runs.iter().all(|run| run["idle"] == Value::Array(Vec::new())), "{summary}");
@@ -100,7 +104,7 @@ fn faults_that_never_do_anything_fail_a_sweep_and_say_why() {
 }
 
 #[test]
-fn a_candidate_that_is_cut_off_hides_no_leader() {
+fn partitioned_candidate_does_not_count_as_leaderless_time() {
     let alone = ("[cluster.config]", "[cluster.config]\npre_vote = \"off\"");
     let cut = |on: &str| {
         format!(
@@ -111,16 +115,23 @@ fn a_candidate_that_is_cut_off_hides_no_leader() {
     let total = |run: &Value| run["measures"]["no_leader_total"].as_f64().expect("a time");
     let (follower, _) = sweep(&scenario("follower", &[alone], &cut("follower")), "0..8");
     for run in &follower {
-        assert!(run["measures"]["elections"].as_f64() > Some(5.0), "it stands again and again");
-        // Its term ends the leader's when the link heals, and another is elected.
+        assert!(
+            run["measures"]["elections"].as_f64() > Some(5.0),
+            "the partitioned follower should campaign repeatedly"
+        );
+        // When the partition heals, the candidate's higher term deposes the leader and causes
+        // another election.
         assert!(total(run) < 1_750.0, "{} ms of 3500 without a leader", total(run));
     }
     let (leader, _) = sweep(&scenario("leader", &[alone], &cut("leader")), "0..4");
-    assert!(leader.iter().all(|run| total(run) > 100.0), "nobody follows a leader that is cut off");
+    assert!(
+        leader.iter().all(|run| total(run) > 100.0),
+        "a partitioned leader should count as no leader"
+    );
 }
 
 #[test]
-fn what_clients_feel_is_measured_whatever_is_behind_it() {
+fn client_outage_is_measured_for_any_cause() {
     let outage = |kind: &str| {
         format!(
             "[[fault]]\nkind = \"{kind}\"\non = \"majority\"\nwhen = \"1s\"\nlasts = \"2s\"\n\
@@ -137,7 +148,7 @@ fn what_clients_feel_is_measured_whatever_is_behind_it() {
 }
 
 #[test]
-fn a_scenario_without_checks_has_those_of_its_node() {
+fn scenario_without_checks_gets_the_defaults_of_its_node() {
     let bare = scenario("bare", &[("4s", "1s")], "");
     let shown = wavetank(&["show", &bare.display().to_string()]);
     let shown = String::from_utf8(shown.stdout).expect("UTF-8");
@@ -155,7 +166,7 @@ fn a_scenario_without_checks_has_those_of_its_node() {
 }
 
 #[test]
-fn records_that_faults_may_take_are_counted() {
+fn records_lost_to_permitted_faults_are_counted() {
     let line = "run unclean_election_loses_acked --no-cure --set check.always=acked_never_lost";
     let run = &json(line)[0];
     assert_eq!(run["violations"], Value::Array(Vec::new()), "{run}");
@@ -171,7 +182,7 @@ fn records_that_faults_may_take_are_counted() {
 }
 
 #[test]
-fn a_grid_is_not_held_to_the_length_of_its_load() {
+fn grid_is_not_required_to_finish_loading_within_the_duration() {
     let sets = [
         ("ssd_lan", "five_containers_one_device"),
         ("\"4s\"", "\"10s\"\nboot = \"5s\"\nscale = 20"),
@@ -181,7 +192,7 @@ fn a_grid_is_not_held_to_the_length_of_its_load() {
         ("count = 100000\nthink = \"5ms..15ms\"\nwithin = \"1s\"", "rows = 1_000_000"),
     ];
     let run = json(&format!("run {}", scenario("unloaded", &sets, "").display())).remove(0);
-    // Its rows were not read back, so it is no pass either.
+    // The rows were not read back, so the run does not pass either.
     assert_eq!(
         (&run["verdict"], &run["violations"]),
         (&"vacuous".into(), &Value::Array(Vec::new()))
@@ -189,7 +200,7 @@ fn a_grid_is_not_held_to_the_length_of_its_load() {
 }
 
 #[test]
-fn a_cure_may_avoid_the_only_fault_of_its_sweep() {
+fn fix_may_avoid_the_only_fault_of_its_sweep() {
     let fault = "[[fault]]\nkind = \"crash\"\nwhen = \"1h\"\nlasts = \"1s\"\n";
     let shows = "[shows]\nsymptoms = [\"leader_changes >= 1\"]\ncure = \"fixed.toml\"\n";
     for (name, exit) in [("fixed.toml", 0), ("other.toml", 5)] {

@@ -1,6 +1,6 @@
-//! `verify` has teeth: it finds each of four planted leaks in a node that is otherwise deterministic, and
-//! finds nothing where there is nothing. The leaky node is an example program, so this is also a program of
-//! one's own under the same command line.
+//! Tests that `verify` detects each injected source of nondeterminism in an otherwise deterministic
+//! node, and reports nothing without one. The node is an example program, so this also tests a
+//! user's own binary with the standard command line.
 
 use std::process::{Command, Output};
 
@@ -16,13 +16,13 @@ fn leaky(arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn a_deterministic_node_verifies() {
+fn deterministic_node_verifies() {
     let output = leaky(&[]);
     assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
-fn every_leak_is_found() {
+fn every_source_of_nondeterminism_is_found() {
     for plant in ["leak_hashmap", "leak_address", "leak_static"] {
         let output = leaky(&["--plant", plant]);
         let text = String::from_utf8_lossy(&output.stdout);
@@ -31,9 +31,10 @@ fn every_leak_is_found() {
     }
 }
 
-/// Leases end at a time of day, which a perturbed process has as it is; everything else is perturbed.
+/// Leases expire at a wall-clock time, so the perturbed process keeps the same wall clock.
+/// Everything else is perturbed.
 #[test]
-fn a_node_that_records_the_time_of_day_verifies() {
+fn node_that_records_wall_clock_time_verifies() {
     let output = wavetank(&["verify", "sim/tests/grid.toml", "--seed", "1"]);
     assert!(output.status.success(), "{output:?}");
 }
