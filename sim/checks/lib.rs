@@ -12,8 +12,9 @@
 //!
 //! All features are on by default. Keep the feature of every node crate that your program runs.
 //!
-//! A check observes facts and never acts. Its core is a small state machine over plain numbers, so it can be
-//! tested without a cluster. Nodes are indices in the code and `n1`, `n2` ... in findings.
+//! A check observes events and never changes the run. Its core is a small state machine over plain
+//! numbers, so it can be tested without a cluster. Nodes are indices in the code and `n1`, `n2` ...
+//! in violation texts.
 
 #[macro_use]
 mod macros;
@@ -35,7 +36,8 @@ mod store;
 
 use seed::registry::CheckWord;
 
-/// Every check of the enabled features, in alphabetical order except that `group_settles` precedes `grid_*`.
+/// Returns every check of the enabled features, in alphabetical order except that `group_settles`
+/// precedes `grid_*`.
 pub fn words() -> Vec<CheckWord> {
     let subjects = [
         generic::client::words(),
@@ -51,12 +53,12 @@ pub fn words() -> Vec<CheckWord> {
         grid::words(),
     ];
     let mut words: Vec<CheckWord> = subjects.into_iter().flatten().collect();
-    // The order is visible in output, so the exception stays.
+    // The order is visible in output, so this exception is kept for compatibility.
     words.sort_by_key(|check| if check.word == "group_settles" { "grid" } else { check.word });
     words
 }
 
-/// The name and meaning of every metric, including those of disabled features.
+/// Returns the name and description of every metric, including those of disabled features.
 pub fn measures() -> Vec<(&'static str, &'static str)> {
     glossary::MEASURES.to_vec()
 }
@@ -68,7 +70,7 @@ mod tests {
     use seed::registry::Property;
 
     #[test]
-    fn each_word_stands_once_and_explains_itself() {
+    fn every_check_has_a_unique_name_and_a_description() {
         let words = super::words();
         let names: BTreeSet<&str> = words.iter().map(|w| w.word).collect();
         assert_eq!(names.len(), words.len());
@@ -76,10 +78,14 @@ mod tests {
             assert!(!word.about.is_empty(), "{}", word.word);
             let plain = (word.make)(None).is_ok();
             let says_so = word.about.contains("in parentheses");
-            assert!(plain || says_so, "{}: what it needs is not explained", word.word);
+            assert!(
+                plain || says_so,
+                "{}: the description does not mention the required argument",
+                word.word
+            );
             assert!(
                 plain || word.claim != Property::Measures,
-                "{}: nobody gives it one",
+                "{}: a group of metrics cannot require an argument",
                 word.word
             );
             assert!((word.make)(Some("nonsense")).is_err(), "{}", word.word);

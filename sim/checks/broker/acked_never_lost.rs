@@ -1,18 +1,24 @@
-//! Every record that was acknowledged with acks=all reads back after all brokers lost power at once. What
-//! is read back is what a client sent, byte for byte, and was not told had surely failed; a partition in
-//! which something was acknowledged can be read to its end.
+//! Every record acknowledged with acks=all can be read back after all brokers lose power
+//! simultaneously. Every record read back must match what a client sent, byte for byte, and must
+//! not have been reported to the client as definitely failed. A partition with acknowledged records
+//! must be readable to its end.
 //!
-//! A scenario that names this check gets the blackout: measures close, power fails everywhere, the cluster
-//! restarts and settles, and one client of each workload reads every partition that the workload wrote.
-//! Records are compared by their producer's numbers, in runs. What brokers deleted at the beginning is not
-//! lost, nor what was in a topic that was deleted. acks=1 promises nothing once another leads, and acks=0
-//! nothing at all, so those records are only held against having been sent. A partition that an unclean
-//! leader had (unless `acked_never_lost(unclean)` is asked for), or one whose disk a fault had harmed
-//! (unless `acked_never_lost(harmed)` is), may lack what was promised, and so may one whose in-sync
-//! replicas, less those that the controller held for gone, all refuse to serve from a harmed disk. What is
-//! excused so is counted, `records_excused`, and said. So is what cannot be read from a cluster that has not
-//! come back: it is not lost for sure, and that failure is another's. Where a record reads back is for
-//! `offsets_unique_and_gapless`. Source: Jepsen's Kafka checker (lost writes).
+//! Naming this check adds the final fault to a scenario: metrics stop, all hosts lose power, the
+//! cluster restarts and settles, and one client of each workload reads every partition that the
+//! workload wrote. Records are compared as ranges of their producer's record numbers. Records that
+//! brokers deleted from the start of a log, or with their topic, are not lost. acks=1 guarantees
+//! nothing after a leader change, and acks=0 nothing at all, so such records only need to have been
+//! sent.
+//!
+//! Missing records are excused, reported and counted in `records_excused` if:
+//! - the partition had an unclean leader (except with `acked_never_lost(unclean)`);
+//! - it had a leader whose disk a fault had corrupted (except with `acked_never_lost(harmed)`);
+//! - all unfenced members of its ISR refuse to serve because their disks are corrupted;
+//! - it is unreadable because the cluster has not recovered. The records may still exist, and
+//!   another check reports that failure.
+//!
+//! `offsets_unique_and_gapless` checks the offsets of the records. Source: Jepsen's Kafka checker
+//! (lost writes).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,9 +37,9 @@ use crate::common::phase::enters;
 use crate::common::word::always;
 
 pub const WORD: CheckWord = always(
-    "every record that was acknowledged with acks=all reads back after all brokers lost power at \
-     once; `unclean` in parentheses: also where a replica led that was not in sync; `harmed`: also \
-     where one led whose disk a fault had harmed",
+    "every record acknowledged with acks=all can be read back after all brokers lose power \
+     simultaneously; with `unclean` in parentheses, even after an unclean leader election; with \
+     `harmed`, also after a leader whose disk a fault had corrupted",
     make,
 );
 
@@ -45,43 +51,43 @@ fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
         Some(text) => {
             let all =
                 "`acked_never_lost`, `acked_never_lost(unclean)` or `acked_never_lost(harmed)`";
-            return Err(format!("write {all}, not `({text})`"));
+            return Err(format!("expected {all}, not `({text})`"));
         }
     };
     Ok(Box::new(AckedNeverLost { unclean, harmed, ..AckedNeverLost::default() }))
 }
 
-/// What was read back, by client that wrote it.
+/// The record numbers that were read back, by producing client.
 type Back = BTreeMap<u64, Numbers>;
 
-/// Whose records those are that a reader finds to be other than what was sent.
+/// The client id that a reader reports for records whose contents differ from what was sent.
 const DAMAGED: u64 = u64::MAX;
 
 /// The records of one client in a partition.
 #[derive(Default)]
 struct Records {
     sent: Numbers,
-    /// To their offsets.
+    /// Maps the records acknowledged with acks=all to their offsets.
     promised: Runs<()>,
     failed: Numbers,
 }
 
-/// A partition.
+/// The records sent to one partition, and the progress of reading them back.
 #[derive(Default)]
 struct Partition {
     clients: BTreeMap<u64, Records>,
-    /// By reader.
+    /// The records read back so far, by the reader's host.
     back: BTreeMap<usize, Back>,
-    /// Some broker has deleted what lies before that offset.
+    /// The highest log start offset of any replica. Earlier records may have been deleted.
     deleted: i64,
-    /// It was read to its end, or somebody said that it cannot be.
+    /// Whether the partition was read to its end or reported as unreadable.
     was_read: bool,
-    /// Its history may lack what was promised, and nobody is to blame: why.
+    /// The reason why acknowledged records may be missing without a violation, if there is one.
     excused: Option<&'static str>,
-    /// How many records it lacked at most where that was let pass, and why it was.
+    /// The largest number of missing records that was excused, and the reason.
     gone: (u64, &'static str),
     heirs: Heirs,
-    /// The most acknowledged records that one reader found.
+    /// The largest number of acknowledged records that a single reader found.
     found: u64,
 }
 
@@ -99,11 +105,13 @@ impl Partition {
         let nothing = Records::default();
         let records = self.clients.get(&client).unwrap_or(&nothing);
         if let Some(record) = records.sent.missing(first, count) {
-            return Err(format!("record {record} of client {client} is there, and nobody sent it"));
+            return Err(format!(
+                "record {record} of client {client} was read back, but was never sent"
+            ));
         }
         if let Some(record) = records.failed.present(first, count) {
             return Err(format!(
-                "record {record} of client {client} is there, and it was told that it failed"
+                "record {record} of client {client} was read back, but had been reported as failed"
             ));
         }
         let back = self.back.entry(reader).or_default();
@@ -111,7 +119,8 @@ impl Partition {
         Ok(())
     }
 
-    /// The first record from `start` on that was promised to somebody and is not among those.
+    /// Returns the first acknowledged record at or after offset `start` that is not in `back`, as
+    /// (client, record number).
     fn lost(&self, back: &Back, start: u64) -> Option<(u64, u64)> {
         self.clients.iter().find_map(|(client, records)| {
             let lost = records.promised.lacking(back.get(client), start).0;
@@ -119,13 +128,13 @@ impl Partition {
         })
     }
 
-    /// How many there are.
+    /// Counts the acknowledged records at or after offset `start` that are not in `back`.
     fn lacks(&self, back: &Back, start: u64) -> u64 {
         let each = self.clients.iter();
         each.map(|(client, of)| of.promised.lacking(back.get(client), start).1).sum()
     }
 
-    /// How many records were acknowledged with acks=all.
+    /// Counts the records acknowledged with acks=all.
     fn acked(&self) -> u64 {
         self.lacks(&Back::new(), 0)
     }
@@ -137,7 +146,7 @@ impl Partition {
         self.judge(&back, start, "is missing")
     }
 
-    /// Objects to the first record from `start` on that is lost, unless the partition is excused.
+    /// Fails on the first lost record at or after offset `start`, unless the partition is excused.
     fn judge(&mut self, back: &Back, start: i64, how: &str) -> Result<(), String> {
         let start = start.min(self.deleted).max(0) as u64;
         let Some((client, record)) = self.lost(back, start) else { return Ok(()) };
@@ -155,13 +164,14 @@ impl Partition {
         }
     }
 
-    /// It could not be read, or nobody came to try, from a cluster that was not back.
+    /// Excuses the partition's records because the cluster had not recovered, so reading failed or
+    /// was never attempted.
     fn awaits_cluster(&mut self) {
         self.was_read = true;
-        self.let_pass(&BTreeMap::new(), self.deleted as u64, "the cluster was not back");
+        self.let_pass(&BTreeMap::new(), self.deleted as u64, "the cluster had not recovered");
     }
 
-    /// What of it cannot be read back.
+    /// Treats the partition as unreadable. Fails if it has acknowledged records and no excuse.
     fn unread(&mut self) -> Result<(), String> {
         self.judge(&BTreeMap::new(), self.deleted, "cannot be read")
     }
@@ -173,7 +183,7 @@ impl Partition {
             }
             RecordEvent::Told { client, first, count, offset, acks: -1, .. } => {
                 let run = Run { first: *first, len: *count, to: *offset as u64, tag: () };
-                // What was told before with another offset is promised all the same.
+                // If these records were acknowledged earlier at another offset, that entry stays.
                 let _ = self.clients.entry(*client).or_default().promised.put(run);
             }
             RecordEvent::Failed { client, first, count, unknown: false, .. } => {
@@ -193,17 +203,17 @@ impl Partition {
     }
 }
 
-/// What was promised, by partition.
+/// Tracks the acknowledged records of every partition.
 #[derive(Default)]
 struct AckedNeverLost {
     places: Places<Partition>,
-    /// Reading back began.
+    /// Whether the read-back phase has begun.
     reads_back: bool,
-    /// What an unclean leader lost counts as well.
+    /// Whether records lost through an unclean leader are violations.
     unclean: bool,
-    /// And what one lost whose disk was harmed.
+    /// Whether records lost through a leader with a corrupted disk are violations.
     harmed: bool,
-    /// Brokers that the controller has given up.
+    /// The brokers that the controller has fenced.
     fenced: BTreeSet<i32>,
     /// A partition with acknowledged records that no client finished reading, and was not excused.
     untried: Option<Place>,
@@ -216,7 +226,7 @@ impl AckedNeverLost {
         judged.map_err(|why| Finding::at(host, format!("{place}: {why}")))
     }
 
-    /// The first partition with unexcused records for which no reader reported a result.
+    /// Returns the first partition with unexcused records for which no reader reported a result.
     fn forgotten(&mut self) -> Option<Place> {
         let left = self.places.iter_mut().filter(|(_, partition)| !partition.was_read);
         left.into_iter().find_map(|(place, p)| p.unread().is_err().then(|| place.clone()))
@@ -237,7 +247,7 @@ impl Check for AckedNeverLost {
                 if partition.heirs.are_gone(|host| view.refused(host)) {
                     partition
                         .excused
-                        .get_or_insert("all in sync refuse to serve from harmed disks");
+                        .get_or_insert("all in-sync replicas refuse to serve from corrupted disks");
                 }
             }
             return self.hears_client(fact.host, event);
@@ -247,9 +257,9 @@ impl Check for AckedNeverLost {
             let (counts, why) = match fact.get() {
                 Some(BrokerEvent::Deleted { .. }) => (false, "its topic was deleted"),
                 _ if harmed(view, fact.host) => {
-                    (self.harmed, "a fault had harmed the disk of a leader")
+                    (self.harmed, "a fault had corrupted the disk of a leader")
                 }
-                _ => (self.unclean, "a replica led that was not in sync"),
+                _ => (self.unclean, "an out-of-sync replica became leader"),
             };
             if !counts {
                 at(&mut self.places, place).excused.get_or_insert(why);
@@ -316,12 +326,12 @@ impl Check for AckedNeverLost {
     fn excused(&self) -> Option<Excused> {
         let lacks = |(place, p): (&Place, &Partition)| {
             let (count, why) = p.gone;
-            (count > 0).then(|| format!("{count} of {place}, for {why}"))
+            (count > 0).then(|| format!("{count} in {place}, because {why}"))
         };
         let places: Vec<String> = self.places.iter().filter_map(lacks).collect();
         let count = self.places.values().map(|p| p.gone.0).sum();
         let text = format!(
-            "acknowledged records did not read back, and are excused: {}",
+            "acknowledged records were not read back, but are excused: {}",
             places.join("; ")
         );
         Some(Excused { name: "records_excused", count, text })
@@ -338,7 +348,7 @@ mod tests {
     use crate::broker::in_sync::tests::place;
 
     #[test]
-    fn it_takes_one_argument() {
+    fn accepts_only_known_arguments() {
         assert!(make(Some("unclean")).is_ok() && make(Some("harmed")).is_ok());
         assert!(make(Some("clean")).is_err());
     }
@@ -382,8 +392,9 @@ mod tests {
         RecordEvent::ReadAllFailed { place: place() }
     }
 
-    /// Client 7 sent 0..20 and was told of 0..10 that they are there, of 10..15 with acks=1, that 15 may
-    /// be there, and that 16 surely is not. Client 8 was told of 3.
+    /// Client 7 sent records 0..20. Records 0..10 were acknowledged with acks=all and 10..15 with
+    /// acks=1. The outcome of 15 is unknown, and 16 definitely failed. Client 8's record 3 was
+    /// acknowledged with acks=all.
     fn ledger() -> AckedNeverLost {
         let mut check = AckedNeverLost::default();
         let facts = [
@@ -407,13 +418,13 @@ mod tests {
     }
 
     #[test]
-    fn all_that_was_promised_is_there() {
+    fn passes_if_all_acked_records_are_read_back() {
         then(&[back(7, 0, 10), back(8, 3, 1), all()]).unwrap();
         then(&[back(8, 3, 1), back(7, 4, 12), back(7, 0, 5), back(7, 17, 3), all()]).unwrap();
     }
 
     #[test]
-    fn what_is_missing_is_found() {
+    fn missing_record_is_a_violation() {
         let hole = then(&[back(7, 0, 4), back(7, 5, 5), back(8, 3, 1), all()]).unwrap_err();
         assert_eq!(hole, "t-0: record 4 of client 7, acknowledged, is missing");
         let other = then(&[back(7, 0, 10), all()]).unwrap_err();
@@ -422,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_is_not_lost() {
+    fn records_before_log_start_are_not_lost() {
         let run = |deleted, start, first| {
             let mut check = AckedNeverLost::default();
             at(&mut check.places, &place()).deleted = deleted;
@@ -437,12 +448,12 @@ mod tests {
             let facts = [sent(7, 0, 10), told, back(7, first, 10 - first), all];
             facts.iter().try_for_each(|fact| check.hears_client(9, fact)).is_ok()
         };
-        assert!(run(24, 24, 4) && run(30, 24, 4), "records 0.. are at 20..");
+        assert!(run(24, 24, 4) && run(30, 24, 4), "record 0 is at offset 20");
         assert!(!run(24, 24, 5) && !run(0, 24, 4) && !run(24, 0, 4));
     }
 
     #[test]
-    fn each_reader_reads_it_all() {
+    fn every_reader_must_find_all_records() {
         let mut check = ledger();
         for fact in [back(7, 0, 10), back(8, 3, 1), all()] {
             check.hears_client(9, &fact).unwrap();
@@ -452,45 +463,52 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_sent_and_what_failed_is_found() {
+    fn unsent_corrupt_or_failed_record_is_a_violation() {
         assert!(then(&[back(7, 18, 3)]).unwrap_err().contains("record 20 of client 7 is there"));
-        assert!(then(&[back(6, 0, 1)]).unwrap_err().contains("nobody sent it"));
+        assert!(then(&[back(6, 0, 1)]).unwrap_err().contains("was never sent"));
         assert!(then(&[back(DAMAGED, 4, 1)]).unwrap_err().ends_with("4 is not what was sent"));
-        assert!(then(&[back(7, 14, 3)]).unwrap_err().ends_with("it was told that it failed"));
+        assert!(then(&[back(7, 14, 3)]).unwrap_err().ends_with("had been reported as failed"));
     }
 
     #[test]
-    fn a_partition_that_lost_something_is_excused() {
+    fn excused_partition_counts_its_lost_records() {
         let mut check = ledger();
         assert_eq!(check.excused().map(|e| e.count), Some(0));
-        at(&mut check.places, &place()).excused = Some("a test says so");
+        at(&mut check.places, &place()).excused = Some("of this test");
         check.hears_client(9, &back(7, 0, 8)).unwrap();
         check.hears_client(9, &all()).unwrap();
-        let excused = check.excused().expect("it counts");
-        assert_eq!((excused.name, excused.count), ("records_excused", 3), "two and another's one");
+        let excused = check.excused().expect("the check always reports a count");
+        assert_eq!(
+            (excused.name, excused.count),
+            ("records_excused", 3),
+            "two of client 7, one of client 8"
+        );
         assert!(
-            excused.text.ends_with("excused: 3 of t-0, for a test says so"),
+            excused.text.ends_with("excused: 3 in t-0, because of this test"),
             "{}",
             excused.text
         );
         check.hears_client(9, &unread()).unwrap();
-        assert_eq!(check.excused().map(|e| e.count), Some(11), "nothing of it can be read");
-        assert!(check.hears_client(9, &back(6, 0, 1)).is_err(), "and invents nothing");
+        assert_eq!(check.excused().map(|e| e.count), Some(11), "the whole partition is unreadable");
+        assert!(
+            check.hears_client(9, &back(6, 0, 1)).is_err(),
+            "an unsent record is never excused"
+        );
     }
 
     #[test]
-    fn what_a_cluster_that_is_not_back_does_not_give_is_counted() {
+    fn records_of_unrecovered_cluster_are_excused() {
         let mut check = ledger();
         at(&mut check.places, &place()).awaits_cluster();
-        let excused = check.excused().expect("it counts");
+        let excused = check.excused().expect("the check always reports a count");
         assert_eq!(excused.count, 11);
-        assert!(excused.text.ends_with("11 of t-0, for the cluster was not back"));
+        assert!(excused.text.ends_with("11 in t-0, because the cluster had not recovered"));
         let lost = check.hears_client(9, &all()).unwrap_err();
-        assert!(lost.text.ends_with("is missing"), "what is read is judged all the same");
+        assert!(lost.text.ends_with("is missing"), "a completed read is still checked");
     }
 
     #[test]
-    fn a_partition_that_nobody_read_is_found() {
+    fn unread_partition_is_detected() {
         let mut check = ledger();
         assert_eq!(check.forgotten(), Some(place()));
         let _ = check.hears_client(9, &unread());

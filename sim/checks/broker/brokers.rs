@@ -1,9 +1,10 @@
-//! Measures: what brokers refuse, wait for and do besides, and what a restart costs them. A restart takes
-//! from the boot of the process to the moment at which it serves clients, and reads so many batches of all
-//! its logs to find out where they end; first boots do not count. Tasks are counted by the machinery.
+//! Metrics of brokers: rejected batches, waits, background work and restart cost. A restart lasts
+//! from process start until the broker serves clients. Its batch count is the number of batches
+//! read from all logs to find their ends. First boots are excluded. Task counts come from the
+//! simulator.
 //!
-//! A run without brokers has none of these. Left out: how long requests wait in a queue, which is in the
-//! latencies that clients see.
+//! A run without brokers has none of these metrics. The time that requests spend in queues is not
+//! measured here; it is part of the client latencies.
 
 use std::collections::BTreeMap;
 
@@ -18,16 +19,17 @@ use crate::common::statistics::{quantiles, rate};
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures what brokers do besides: backpressure_refusals, batches that found the queue of the \
-     group commit busy or full; waits_expired, produce requests whose replicas did not come in \
-     time; watermark_note_p50, watermark_note_p99, how long a request waited for the metadata to \
-     learn a high watermark; spawns_per_second, tasks of the broker with most; recovery_time, from \
-     a restart to service, and recovery_batches, read in it, each at its worst; index_lock_busy, \
-     batches that were not indexed since the index was locked",
+    "measures brokers: backpressure_refusals (batches rejected because the group commit queue \
+     was busy or full); waits_expired (produce requests that timed out waiting for replicas); \
+     watermark_note_p50, watermark_note_p99 (time that a request waited for a high watermark to \
+     be recorded in the metadata); spawns_per_second (task spawn rate of the busiest broker); \
+     recovery_time (longest time from a restart to serving clients); recovery_batches (most \
+     batches read during a restart); index_lock_busy (batches not indexed because the index was \
+     locked)",
     plain::<Brokers>,
 );
 
-/// A boot that does not serve yet.
+/// A broker process that has started but does not serve clients yet.
 #[derive(Clone, Copy)]
 struct Boot {
     at: Time,
@@ -45,8 +47,9 @@ struct Brokers {
     boots: BTreeMap<usize, Boot>,
     recovery_time: Option<Time>,
     recovery_batches: Option<u64>,
-    /// The load's beginning and the tasks of each node up to there; then how many each spawned.
+    /// The start time of the load phase, and each node's count of spawned tasks at that time.
     load: Option<(Time, Vec<u64>)>,
+    /// The duration of the load phase, and the most tasks that one node spawned during it.
     spawned: Option<(Time, u64)>,
 }
 
@@ -81,7 +84,7 @@ impl Brokers {
         }
     }
 
-    /// The load begins or ends; so many tasks has each node spawned.
+    /// Records each node's count of spawned tasks at the start or the end of the load phase.
     fn counts(&mut self, at: Time, tasks: Vec<u64>) {
         match &self.load {
             None => self.load = Some((at, tasks)),
@@ -146,12 +149,12 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_is_measured_until_the_broker_serves() {
+    fn restart_is_measured_until_broker_serves() {
         let mut check = Brokers::default();
         check.boots(0, 0, 1);
         check.hears_broker(0, 70, &opened(99));
         check.hears_broker(0, 90, &BrokerEvent::Serving);
-        assert_eq!(value(&check, "recovery_time"), None, "a first boot");
+        assert_eq!(value(&check, "recovery_time"), None, "first boots are excluded");
         for (from, read) in [(100, 7), (200, 3)] {
             check.boots(0, from, 2);
             check.hears_broker(0, from + 10, &opened(read));
@@ -163,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_of_the_queue_and_no_others_count() {
+    fn only_queue_rejections_count_as_backpressure() {
         let mut check = Brokers::default();
         for why in ["queue_busy", "queue_full", "not_leader"] {
             check.hears_broker(0, 1, &BrokerEvent::Refused { place: place(), code: 6, why });
@@ -174,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_broker_with_most_tasks_counts() {
+    fn spawn_rate_is_that_of_busiest_broker() {
         let mut check = Brokers { there: true, ..Brokers::default() };
         check.counts(1_000_000_000, vec![10, 30]);
         check.counts(3_000_000_000, vec![50, 40]);
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_without_brokers_has_none_of_these() {
+    fn run_without_brokers_has_no_metrics() {
         assert!(Brokers::default().all().is_empty());
     }
 }

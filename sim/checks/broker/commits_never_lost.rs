@@ -1,11 +1,11 @@
-//! An acknowledged commit is what the next owner reads, whatever crashed or lost power in between. Whoever
-//! asks how far a group has come, after a commit was acknowledged to anybody, must hear of that or of a
-//! later one: members go forwards only.
+//! An acknowledged offset commit survives crashes and power loss, so the partition's next owner
+//! reads it. An offset fetch sent after a commit was acknowledged to any client must return that
+//! offset or a later one, because members only move forwards.
 //!
-//! A group that begins anew at an earlier offset, because the log was cut under it, would look like a loss;
-//! clean elections cut nothing that was visible. A commit that was never heard of may be carried out late and
-//! set the group back, until a later generation has committed: that fences it. What was committed of a topic
-//! goes with the topic. Left out: commits by whoever sets a group back on purpose.
+//! A group that restarts at an earlier offset after log truncation would look like a loss, but
+//! clean elections never truncate visible records. A commit that got no response may be applied
+//! late and move the group back, until a commit of a later generation fences it. Deleting a topic
+//! deletes its committed offsets. Not supported: commits that deliberately rewind a group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,29 +21,32 @@ use crate::common::phase::enters;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "how far a consumer group has come is told as far as it was acknowledged before, also after a blackout",
+    "an offset fetch never returns less than the consumer group's last acknowledged commit, even \
+     after the final fault",
     plain::<CommitsNeverLost>,
 );
 
 type At = (Arc<str>, Place);
 
-/// An offset, and the generation whose member committed it.
+/// An offset commit: (generation of the committing member, offset).
 type Commit = (i32, i64);
 
 #[derive(Default)]
 struct CommitsNeverLost {
     acked: BTreeMap<At, Commit>,
-    /// By client: what it has sent and not heard of.
+    /// Each client's commits that have had no response yet.
     sent: BTreeMap<(usize, At), Commit>,
-    /// What was never heard of: the newest generation of it, and the first offset.
+    /// Commits that never got a response and may still be applied: their newest generation and
+    /// lowest offset.
     late: BTreeMap<At, Commit>,
-    /// By client: what was acknowledged when it asked.
+    /// For each client's pending offset fetch, the offset that had been acknowledged when it was
+    /// sent.
     asked: BTreeMap<(usize, At), i64>,
-    /// How many commits were acknowledged.
+    /// The number of acknowledged commits.
     commits: u64,
     /// Whether any member has joined a group.
     has_members: bool,
-    /// Once reading back has begun: the committed offsets that no client has asked for since.
+    /// The committed offsets that no client has fetched since the read-back phase began.
     unasked: BTreeSet<At>,
 }
 
@@ -83,7 +86,8 @@ impl CommitsNeverLost {
                 if self.late.get(&at).is_some_and(|late| late.0 < *generation) {
                     self.late.remove(&at);
                 }
-                // A later generation may go on from where a late one has set it back to.
+                // A later generation may resume from the offset to which a late commit moved the
+                // group back.
                 let acked = self.acked.entry(at).or_insert((*generation, *offset));
                 *acked = (*acked).max((*generation, *offset));
             }
@@ -100,14 +104,16 @@ impl CommitsNeverLost {
                 let Some(acked) = self.asked.remove(&(host, at)) else { return Ok(()) };
                 if *offset < acked.min(late) {
                     return Err(format!(
-                        "{group} has committed {acked} of {place}, and is told that it has come to {offset}"
+                        "group {group} committed offset {acked} of {place}, but a later offset \
+                         fetch returned {offset}"
                     ));
                 }
             }
             GroupEvent::Unread { place, group } => {
                 if let Some((_, acked)) = self.acked.get(&(group.clone(), place.clone())) {
                     return Err(format!(
-                        "{group} has committed {acked} of {place}, and nobody says how far it has come"
+                        "group {group} committed offset {acked} of {place}, but the offset \
+                         cannot be fetched"
                     ));
                 }
             }
@@ -146,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_after_an_acknowledgement_has_to_hear_of_it() {
+    fn fetch_must_return_previously_acked_commit() {
         let place: Place = Place::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();
@@ -156,17 +162,17 @@ mod tests {
         let acked = |offset| committed(&place, &group, 1, offset);
         check.judge(1, &asks).unwrap();
         check.judge(2, &acked(5)).unwrap();
-        check.judge(1, &found(-1)).expect("it asked before");
+        check.judge(1, &found(-1)).expect("the fetch was sent before the acknowledgement");
         check.judge(1, &asks).unwrap();
         check.judge(2, &acked(7)).unwrap();
         check.judge(1, &found(5)).unwrap();
         check.judge(1, &asks).unwrap();
         let lost = check.judge(1, &found(5)).unwrap_err();
-        assert_eq!(lost, "g has committed 7 of t-0, and is told that it has come to 5");
+        assert_eq!(lost, "group g committed offset 7 of t-0, but a later offset fetch returned 5");
     }
 
     #[test]
-    fn what_was_never_heard_of_excuses_until_a_later_generation_has_committed() {
+    fn unanswered_commit_may_apply_until_later_generation_commits() {
         let place: Place = Place::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();
@@ -182,17 +188,17 @@ mod tests {
         let found =
             |offset| GroupEvent::Found { place: place.clone(), group: group.clone(), offset };
         for event in [sent(1, 5), sent(1, 9), acked(1, 9), asks(), found(5)] {
-            hears(event).expect("the first one came late");
+            hears(event).expect("the first commit was applied late");
         }
         for event in [sent(2, 7), acked(2, 7), asks(), found(7), asks()] {
-            hears(event).expect("the second generation goes on from there");
+            hears(event).expect("the second generation resumes from that offset");
         }
         let lost = hears(found(5)).unwrap_err();
-        assert_eq!(lost, "g has committed 7 of t-0, and is told that it has come to 5");
+        assert_eq!(lost, "group g committed offset 7 of t-0, but a later offset fetch returned 5");
     }
 
     #[test]
-    fn a_commit_that_is_not_read_back_is_a_mistake() {
+    fn commit_that_is_not_read_back_is_a_mistake() {
         let place = Place::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();

@@ -1,13 +1,15 @@
-//! Consumers read what every in-sync replica has made durable, and nothing else. The watermark that a
-//! leader shows is at most the end of what each replica that it counts as in sync has on its disk, itself
-//! included, by those replicas' own word; an answer to a consumer ends before the watermark that it names;
-//! and that watermark is one that the broker had come to in that boot.
+//! Consumers read only records that are durable on every in-sync replica:
+//! - A leader's high watermark is at most the durable log end of each replica in its ISR, including
+//!   itself, as reported by that replica.
+//! - A fetch response to a consumer ends before the high watermark that it carries.
+//! - The broker has reached that high watermark since its last restart.
 //!
-//! A replica whose disk a fault had harmed is not asked, and after an unclean leader only later epochs
-//! count: what older ones showed may be gone. Left out: answers to followers, which get all there is;
-//! replicas that the controller has let in and the leader does not count yet (`isr_rules`). Source: the
-//! high watermark of Kafka's replication design; a watermark beyond the shortest in-sync log loses records
-//! that were read.
+//! Replicas whose disk a fault has corrupted are ignored. After an unclean leader election only
+//! later epochs are checked, because records exposed in earlier ones may be gone. Not checked:
+//! responses to followers, which get the whole log, and replicas that the controller has added to
+//! the ISR before the leader knows it (see `isr_rules`). Source: the high watermark in Kafka's
+//! replication design. A high watermark beyond the shortest in-sync log can lose records that
+//! consumers have read.
 
 use std::collections::BTreeMap;
 
@@ -21,14 +23,14 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "consumers read only what every in-sync replica has made durable",
+    "consumers read only records that are durable on every in-sync replica",
     plain::<ConsumerBelowHighWatermark>,
 );
 
 #[derive(Default)]
 struct ConsumerBelowHighWatermark {
     in_sync: InSync,
-    /// How far each broker came in its present boot.
+    /// The highest high watermark that each broker has reached since its last restart.
     shown: Places<BTreeMap<usize, i64>>,
 }
 
@@ -55,8 +57,8 @@ impl ConsumerBelowHighWatermark {
                 };
                 lacks.map_or(Ok(()), |(broker, durable)| {
                     Err(format!(
-                        "{} shows {place} before {end}, and n{broker}, in sync, has it durable before \
-                         {durable} only",
+                        "{} set the high watermark of {place} to {end}, but in-sync replica \
+                         n{broker} is durable only before offset {durable}",
                         node(host)
                     ))
                 })
@@ -65,12 +67,14 @@ impl ConsumerBelowHighWatermark {
                 let shown = at(&mut self.shown, place).get(&host).copied().unwrap_or(0);
                 if last >= watermark {
                     Err(format!(
-                        "{} serves a consumer {place} up to {last}, and its high watermark is {watermark}",
+                        "{} served {place} to a consumer through offset {last}, but its high \
+                         watermark is {watermark}",
                         node(host)
                     ))
                 } else if *watermark > shown {
                     Err(format!(
-                        "{} names {watermark} as the high watermark of {place}, and it came to {shown}",
+                        "{} reported high watermark {watermark} for {place} to a consumer, but \
+                         has only reached {shown}",
                         node(host)
                     ))
                 } else {
@@ -107,7 +111,8 @@ mod tests {
             .map_err(|finding| finding.text)
     }
 
-    /// n1 leads with n2 in sync and n3 out of it; they are durable before 20, 10 and 5.
+    /// n1 is the leader, n2 is in the ISR and n3 is not. Their logs are durable before offsets 20,
+    /// 10 and 5.
     fn cluster() -> Vec<(usize, BrokerEvent)> {
         let lead = begins(3, 0, &[1, 2]);
         vec![(0, lead), (0, synced(20)), (1, synced(10)), (2, synced(5))]
@@ -118,31 +123,38 @@ mod tests {
     }
 
     #[test]
-    fn what_all_in_sync_have_may_be_read() {
+    fn records_durable_on_whole_isr_may_be_read() {
         then(&[(0, shows(3, 10)), (0, served(3, 9, 10)), (0, served(3, 7, 8))]).unwrap();
         then(&[(0, changed(3, &[(1, 20)], 10)), (0, shows(3, 20)), (0, served(3, 19, 20))])
-            .expect("it is in sync alone");
+            .expect("the leader is the only ISR member");
     }
 
     #[test]
-    fn a_watermark_beyond_an_in_sync_log_is_found() {
+    fn watermark_beyond_in_sync_log_is_a_violation() {
         let text = then(&[(0, shows(3, 11))]).unwrap_err();
-        assert_eq!(text, "n1 shows t-0 before 11, and n2, in sync, has it durable before 10 only");
+        assert_eq!(
+            text,
+            "n1 set the high watermark of t-0 to 11, but in-sync replica n2 is durable only \
+             before offset 10"
+        );
         assert!(then(&[(0, changed(3, &[(1, 20), (3, 5)], 4)), (0, shows(3, 6))]).is_err());
     }
 
     #[test]
-    fn a_consumer_that_is_served_beyond_the_watermark_is_found() {
+    fn serving_consumer_beyond_watermark_is_a_violation() {
         let beyond = then(&[(0, shows(3, 10)), (0, served(3, 10, 10))]).unwrap_err();
-        assert!(beyond.ends_with("t-0 up to 10, and its high watermark is 10"), "{beyond}");
+        assert!(beyond.ends_with("through offset 10, but its high watermark is 10"), "{beyond}");
         let named = then(&[(0, shows(3, 10)), (0, served(3, 10, 11))]).unwrap_err();
-        assert_eq!(named, "n1 names 11 as the high watermark of t-0, and it came to 10");
+        assert_eq!(
+            named,
+            "n1 reported high watermark 11 for t-0 to a consumer, but has only reached 10"
+        );
         let forgotten = then(&[(0, shows(3, 10)), (0, opened(20)), (0, served(4, 3, 10))]);
-        assert!(forgotten.is_err(), "after a restart it has come to nothing yet");
+        assert!(forgotten.is_err(), "a restart resets the high watermark");
     }
 
     #[test]
-    fn a_replica_whose_disk_was_harmed_is_not_asked() {
+    fn replica_with_corrupted_disk_is_ignored() {
         let mut check = ConsumerBelowHighWatermark::default();
         for (host, event) in cluster() {
             check.judge(host, &event, |_| false).unwrap();

@@ -1,10 +1,12 @@
-//! What a broker deletes at the beginning of a log is deleted for good, and was committed before. It lies
-//! below a high watermark that some leader has shown, so every replica in sync had it; and after a start the
-//! log does not begin earlier than it did, so that nobody reads what was deleted.
+//! A broker deletes only committed records from the start of a log, and the deletion is permanent.
+//! Deleted records are below a high watermark that some leader has exposed, so every in-sync
+//! replica had them. The log start offset does not move back across a restart, so clients cannot
+//! read deleted records.
 //!
-//! A log that lost its end, or had it cut, may begin where it ends now, and one of a new topic anywhere.
-//! Hosts whose disks may have lost what was durable are not asked where their logs begin. Left out: another
-//! replica that leads before it knows what the last leader deleted; whether a segment was old enough.
+//! A log that lost its tail or was truncated may start at its new end, and the log of a new topic
+//! may start anywhere. The log start offset is not checked on hosts whose disk may have lost
+//! durable data. Also not checked: a replica that becomes leader before it learns what the previous
+//! leader deleted, and whether a segment was old enough to delete.
 
 use std::collections::BTreeMap;
 
@@ -18,15 +20,15 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "brokers delete records only below a high watermark that was shown, and for good",
+    "brokers delete records only below the high watermark, and deleted records never reappear",
     plain::<DeletedStaysDeleted>,
 );
 
 #[derive(Default)]
 struct Logs {
-    /// The furthest watermark that anybody showed.
+    /// The highest high watermark that any broker has exposed.
     shown: i64,
-    /// Where each replica's log begins.
+    /// The log start offset of each replica, by host.
     starts: BTreeMap<usize, i64>,
 }
 
@@ -50,7 +52,13 @@ impl DeletedStaysDeleted {
                 logs.starts.insert(host, *start);
                 if *start > logs.shown {
                     let shown = logs.shown;
-                    return objects(place, format!("deletes up to {start}, visible up to {shown}"));
+                    return objects(
+                        place,
+                        format!(
+                            "deleted records before offset {start}, but the high watermark is only \
+                         {shown}"
+                        ),
+                    );
                 }
             }
             BrokerEvent::Truncated { place, end, .. } => {
@@ -63,7 +71,13 @@ impl DeletedStaysDeleted {
             BrokerEvent::LogOpened { place, start, end, .. } => {
                 let known = at(&mut self.places, place).starts.insert(host, *start).unwrap_or(0);
                 if *start < known.min(*end) && !harmed {
-                    return objects(place, format!("begins at {start} again, and not at {known}"));
+                    return objects(
+                        place,
+                        format!(
+                            "reopened its log at start offset {start}, but had deleted records \
+                         before {known}"
+                        ),
+                    );
                 }
             }
             _ => {}
@@ -97,22 +111,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_committed_stays() {
+    fn uncommitted_records_must_not_be_deleted() {
         judge(&[opened(0, 0), shows(1, 10), starts(5), starts(10)]).unwrap();
         let text = judge(&[shows(1, 10), starts(11)]).unwrap_err();
-        assert_eq!(text, "t-0: n1 deletes up to 11, visible up to 10");
+        assert_eq!(
+            text,
+            "t-0: n1 deleted records before offset 11, but the high watermark is only 10"
+        );
     }
 
     #[test]
-    fn a_start_brings_nothing_back() {
+    fn restart_must_not_restore_deleted_records() {
         let then = |last| judge(&[shows(1, 10), starts(8), last]);
         then(opened(8, 20)).unwrap();
-        then(opened(5, 5)).expect("it lost its end");
-        assert_eq!(then(opened(0, 9)).unwrap_err(), "t-0: n1 begins at 0 again, and not at 8");
-        judge(&[shows(1, 10), starts(8), cut(6, 2), opened(6, 9)]).expect("it was cut");
+        then(opened(5, 5)).expect("the log lost its tail");
+        assert_eq!(
+            then(opened(0, 9)).unwrap_err(),
+            "t-0: n1 reopened its log at start offset 0, but had deleted records before 8"
+        );
+        judge(&[shows(1, 10), starts(8), cut(6, 2), opened(6, 9)]).expect("the log was truncated");
         let mut check = DeletedStaysDeleted::default();
         for event in [shows(1, 10), starts(8), opened(0, 9)] {
-            check.judge(0, &event, true).expect("its disk was harmed");
+            check.judge(0, &event, true).expect("the disk was corrupted");
         }
     }
 }

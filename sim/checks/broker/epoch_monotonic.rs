@@ -1,11 +1,13 @@
-//! Leader epochs go forwards. An epoch of a partition is begun once: by one broker, in one of its boots. A
-//! broker that begins to lead does so in a later epoch than any in which it led before, whatever it lost
-//! in between; one that leads or follows goes on to later epochs for as long as it is up. A leader appends
-//! in the epoch that it leads, and in no log does an earlier epoch follow a later one.
+//! Leader epochs only increase:
+//! - Each epoch of a partition is started once, by one broker in one boot.
+//! - A broker becomes leader only in a later epoch than any in which it led before, even if it lost
+//!   data in between.
+//! - While a broker stays up, the epoch in which it leads or follows never decreases.
+//! - A leader appends only in its own epoch, and epochs never decrease along a log.
 //!
-//! Two logs that hold the same epoch at the same offset are then the same up to there, which is what
-//! replicas cut their logs by. Left out: which epoch a broker follows after a restart; what it knows of
-//! the metadata then may be old. Source: KIP-101, KIP-279, KIP-320.
+//! Two logs with the same epoch at the same offset are therefore identical up to that offset, which
+//! replicas rely on when they truncate. Not checked: the epoch in which a broker follows after a
+//! restart, because its metadata may be stale then. Source: KIP-101, KIP-279, KIP-320.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +21,8 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "each leader epoch of a partition is begun by one broker in one boot, epochs never go back, \
-     and a leader appends in its own",
+    "each leader epoch of a partition is started by one broker in one boot, epochs never \
+     decrease, and a leader appends only in its own epoch",
     plain::<EpochMonotonic>,
 );
 
@@ -32,44 +34,44 @@ struct EpochMonotonic {
 /// The epochs of a partition.
 #[derive(Default)]
 struct Epochs {
-    /// Who began each.
+    /// The host that started each epoch.
     begun: BTreeMap<i32, usize>,
     hosts: BTreeMap<usize, Replica>,
 }
 
-/// A replica as far as its epochs go.
+/// The epoch state of one replica.
 #[derive(Default)]
 struct Replica {
-    /// The boot that the rest is about, but for `led`.
+    /// The boot to which `is_leader` and `current_epoch` apply.
     boot: u32,
-    /// The last epoch in which it led, in any boot.
+    /// The last epoch in which the replica was leader, in any boot.
     led: Option<i32>,
-    /// Whether it still does.
+    /// Whether the replica is still the leader in `last_led_epoch`.
     leads: bool,
-    /// The last epoch of which it knew.
+    /// The latest epoch that the replica has seen in this boot.
     knows: Option<i32>,
-    /// Where batches of each epoch begin in its log.
+    /// The first offset of each epoch in the replica's log.
     log: BTreeMap<i32, i64>,
 }
 
 impl Replica {
-    /// Goes on to an epoch.
+    /// Moves the replica to `epoch`. Fails if it has seen a later epoch in this boot.
     fn enters(&mut self, boot: u32, epoch: i32) -> Result<(), String> {
         if self.boot != boot {
             (self.boot, self.knows, self.leads) = (boot, None, false);
         }
         match self.knows.replace(epoch) {
-            Some(known) if known > epoch => Err(format!("it knew of epoch {known}")),
+            Some(known) if known > epoch => Err(format!("it had already seen epoch {known}")),
             _ => Ok(()),
         }
     }
 
-    /// A batch of that epoch is at `first`.
+    /// Records a batch of `epoch` at offset `first`. Fails if the log contains a later epoch.
     fn appends(&mut self, epoch: i32, first: i64) -> Result<(), String> {
         if let Some((last, _)) = self.log.last_key_value()
             && *last > epoch
         {
-            return Err(format!("its log has epoch {last}"));
+            return Err(format!("its log already contains epoch {last}"));
         }
         self.log.entry(epoch).or_insert(first);
         Ok(())
@@ -79,18 +81,18 @@ impl Replica {
 impl Epochs {
     fn begins(&mut self, host: usize, boot: u32, epoch: i32) -> Result<(), String> {
         if let Some(who) = self.begun.insert(epoch, host) {
-            return Err(format!("{} began that before", node(who)));
+            return Err(format!("{} had already started that epoch", node(who)));
         }
         let replica = self.hosts.entry(host).or_default();
         replica.enters(boot, epoch)?;
         replica.leads = true;
         match replica.led.replace(epoch) {
-            Some(led) if led > epoch => Err(format!("it led in epoch {led}")),
+            Some(led) if led > epoch => Err(format!("it had already been leader in epoch {led}")),
             _ => Ok(()),
         }
     }
 
-    /// What is wrong with the fact: which epoch it names and why.
+    /// Applies an event. On a violation, returns the event's epoch and the reason.
     fn hears(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), (i32, String)> {
         match event {
             BrokerEvent::LeaderBegins { epoch, .. } => {
@@ -123,15 +125,15 @@ impl Epochs {
     }
 }
 
-/// Whose fact it is, and what it does there.
+/// Returns the event's partition and the verb that describes the event in a violation text.
 fn about(event: &BrokerEvent) -> Option<(&Place, &'static str)> {
     match event {
         BrokerEvent::LeaderBegins { place, .. } => Some((place, "leads")),
-        BrokerEvent::FollowerBegins { place, .. } => Some((place, "follows in")),
+        BrokerEvent::FollowerBegins { place, .. } => Some((place, "is a follower of")),
         BrokerEvent::Appended { place, .. } => Some((place, "appends to")),
-        BrokerEvent::LeaderEnds { place, .. } => Some((place, "leads no more in")),
+        BrokerEvent::LeaderEnds { place, .. } => Some((place, "stops leading")),
         BrokerEvent::LogOpened { place, .. } => Some((place, "opens")),
-        BrokerEvent::Truncated { place, .. } => Some((place, "cuts")),
+        BrokerEvent::Truncated { place, .. } => Some((place, "truncates")),
         _ => None,
     }
 }
@@ -141,7 +143,7 @@ impl EpochMonotonic {
         let Some((place, does)) = about(event) else { return Ok(()) };
         let judged = at(&mut self.places, place).hears(host, boot, event);
         judged.map_err(|(epoch, why)| {
-            let text = format!("{} {does} {place} in epoch {epoch}, and {why}", node(host));
+            let text = format!("{} {does} {place} in epoch {epoch}, but {why}", node(host));
             Finding::at(host, text)
         })
     }
@@ -176,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_come_and_go_with_later_epochs() {
+    fn leader_changes_with_increasing_epochs_pass() {
         let facts = [
             (0, 1, begins(1, 0, &[1])),
             (0, 1, appended(1, 0, 4, 7)),
@@ -189,27 +191,28 @@ mod tests {
             (0, 2, appended(4, 3, 3, 7)),
         ];
         judge(&facts).unwrap();
-        judge(&[(0, 1, follows(5)), (0, 2, follows(4))]).expect("its knowledge may be old");
+        judge(&[(0, 1, follows(5)), (0, 2, follows(4))])
+            .expect("metadata may be stale after a restart");
     }
 
     #[test]
-    fn an_epoch_is_begun_once() {
+    fn epoch_is_started_only_once() {
         let two = judge(&[(0, 1, begins(1, 0, &[1])), (1, 1, begins(1, 0, &[2]))]).unwrap_err();
-        assert_eq!(two, "n2 leads t-0 in epoch 1, and n1 began that before");
+        assert_eq!(two, "n2 leads t-0 in epoch 1, but n1 had already started that epoch");
         let again = judge(&[(0, 1, begins(1, 0, &[1])), (0, 2, begins(1, 0, &[1]))]);
         assert!(again.is_err(), "not even by the same broker");
     }
 
     #[test]
-    fn nobody_goes_back() {
+    fn epoch_must_not_decrease() {
         let led = judge(&[(0, 1, begins(3, 0, &[1])), (0, 2, begins(2, 0, &[1]))]).unwrap_err();
-        assert!(led.ends_with("it led in epoch 3"), "{led}");
+        assert!(led.ends_with("it had already been leader in epoch 3"), "{led}");
         let followed = judge(&[(0, 1, follows(3)), (0, 1, begins(2, 0, &[1]))]).unwrap_err();
-        assert!(followed.ends_with("it knew of epoch 3"), "{followed}");
+        assert!(followed.ends_with("it had already seen epoch 3"), "{followed}");
     }
 
     #[test]
-    fn a_leader_appends_in_its_epoch_and_behind_no_later_one() {
+    fn leader_appends_only_in_own_epoch_and_in_epoch_order() {
         let lead = begins(1, 0, &[1]);
         assert!(judge(&[(0, 1, lead.clone()), (0, 1, appended(2, 0, 0, 7))]).is_err());
         assert!(
@@ -220,6 +223,6 @@ mod tests {
         judge(&facts).unwrap();
         let mut log = Replica::default();
         log.appends(4, 10).unwrap();
-        assert_eq!(log.appends(3, 11).unwrap_err(), "its log has epoch 4");
+        assert_eq!(log.appends(3, 11).unwrap_err(), "its log already contains epoch 4");
     }
 }

@@ -1,10 +1,10 @@
-//! Records on their way: from the moment at which a client handed them to its producer to the one at which
-//! it was told what became of them. How many there were is integrated over the time of the load, how long
-//! each took is summed over those that ended. Little's law holds the two against each other.
+//! Tracks records in flight, from when a client submits them to its producer until it learns their
+//! outcome. The number in flight is integrated over the load phase, and the latencies of completed
+//! records are summed. `littles_law` compares the two.
 //!
-//! Records travel in batches, and a batch counts from when its first record was handed over. What was sent
-//! and never answered counts as on its way until the load ends. Records that were never sent are not
-//! in the integral; those that expired in the queue count as failed.
+//! Records are sent in batches, and a batch counts from the submission of its first record. A batch
+//! that never gets a response is in flight until the load phase ends. Records that were never sent
+//! are not in the integral; those that expired in the queue count as failed.
 
 use std::collections::BTreeMap;
 
@@ -15,53 +15,53 @@ use seed::check::{Fact, View};
 
 use crate::common::phase::{ends_load, enters};
 
-/// A batch by its partition, its client, and its first record.
+/// Identifies a batch: (partition, client, first record number).
 type Key = (Place, u64, u64);
 
-/// A batch on its way.
+/// A batch in flight.
 #[derive(Clone, Copy)]
 struct Batch {
     count: u64,
     since: Time,
 }
 
-/// What a client has on its way.
+/// The number of batches that one client has in flight.
 #[derive(Clone, Copy, Default)]
 struct Client {
     batches: u64,
-    /// The most that it had at once.
+    /// The peak value of `batches`.
     most: u64,
 }
 
-/// Something that there is now, summed up over time.
+/// A quantity's current value and its integral over time.
 #[derive(Clone, Copy, Default)]
 struct Integral {
     now: u64,
     sum: u128,
 }
 
-/// Records of all clients.
+/// The in-flight and completed records of all clients.
 #[derive(Default)]
 pub(crate) struct Flow {
     began: Option<Time>,
     ended: Option<Time>,
-    /// Up to when the integrals are.
+    /// The time up to which the integrals have been computed.
     last: Time,
     open: BTreeMap<Key, Batch>,
     clients: BTreeMap<u64, Client>,
     records: Integral,
-    /// Batches between being sent and being answered.
+    /// The batches that have been sent and await a response.
     batches: Integral,
-    /// Latencies of acknowledged batches, with their records.
+    /// The latency and record count of each acknowledged batch.
     pub(crate) acked: Vec<(Time, u64)>,
     pub(crate) records_acked: u64,
     pub(crate) records_failed: u64,
-    /// The time that records whose end is known took, summed up.
+    /// The sum of the latencies of all completed records.
     took: u128,
 }
 
 impl Flow {
-    /// Takes notice of a fact.
+    /// Updates the state from an event.
     pub(crate) fn notes(&mut self, fact: &Fact<'_>, view: &View<'_>) {
         match fact.get() {
             Some(RecordEvent::Sent { place, client, first, count, since_ns, .. }) => {
@@ -93,12 +93,12 @@ impl Flow {
         self.ended = self.ended.or(Some(at));
     }
 
-    /// Whether the load goes on.
+    /// Whether the load phase is in progress.
     pub(crate) fn goes_on(&self) -> bool {
         self.began.is_some() && self.ended.is_none()
     }
 
-    /// Time passes.
+    /// Advances the integrals to time `at`.
     fn passes(&mut self, at: Time) {
         if self.goes_on() {
             let passed = u128::from(at.saturating_sub(self.last));
@@ -142,26 +142,26 @@ impl Flow {
         }
     }
 
-    /// How long the load lasted, up to now if it goes on.
+    /// Returns the duration of the load phase, or its duration so far if it is still running.
     pub(crate) fn lasted(&self, now: Time) -> Time {
         self.began.map_or(0, |began| self.ended.unwrap_or(now) - began)
     }
 
-    /// Whether anything was sent.
+    /// Whether no batch was ever sent.
     pub(crate) fn is_empty(&self) -> bool {
         self.clients.is_empty()
     }
 
-    /// Records on their way, on average, in thousandths: by the integral, and as the rate at which they
-    /// came through times how long they took.
+    /// Returns the mean number of records in flight, in thousandths, computed in two ways: from the
+    /// integral, and as completion rate times latency.
     pub(crate) fn on_their_way(&self, now: Time) -> Option<(u64, u64)> {
         let lasted = u128::from(self.lasted(now));
         let mean = |sum: u128| (sum * 1000).checked_div(lasted).and_then(|n| u64::try_from(n).ok());
         Some((mean(self.records.sum)?, mean(self.took)?))
     }
 
-    /// The share of time that clients that wait for every answer did not wait for one, in thousandths.
-    /// There is none where a client had more than one batch on its way.
+    /// Returns the fraction of time, in thousandths, in which synchronous clients were not waiting
+    /// for a response. Returns `None` if any client ever had more than one batch in flight.
     pub(crate) fn idle(&self, now: Time) -> Option<u64> {
         if self.clients.values().any(|client| client.most > 1) {
             return None;
@@ -179,7 +179,8 @@ pub(crate) mod tests {
 
     const MS: Time = 1_000_000;
 
-    /// Facts in order of time, in ms: a client's batch of so many records, handed over, sent and told.
+    /// Builds a `Flow` from (client, record count, [submitted, sent, acknowledged]) batches. All
+    /// times are in ms.
     pub(crate) fn flow(batches: &[(u64, u64, [Time; 3])], lasts: Time) -> Flow {
         let mut flow = Flow::default();
         flow.load_begins(0);
@@ -201,25 +202,25 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn records_are_on_their_way_from_the_hand_over_on() {
-        // 10 records for 40 ms and 5 for 20 ms, of 100 ms: 5 on average.
+    fn records_are_in_flight_from_submission() {
+        // 10 records for 40 ms and 5 for 20 ms, over 100 ms: 5 on average.
         let flow = flow(&[(1, 10, [10, 20, 50]), (1, 5, [30, 35, 50])], 100);
         assert_eq!(flow.on_their_way(0), Some((5_000, 5_000)));
         assert_eq!(flow.records_acked, 15);
     }
 
     #[test]
-    fn what_is_never_answered_is_on_its_way_and_took_no_known_time() {
+    fn unanswered_batch_is_in_flight_but_has_no_latency() {
         let flow = flow(&[(1, 10, [10, 20, 50]), (2, 10, [50, 60, 900])], 100);
         assert_eq!(flow.on_their_way(0), Some((9_000, 4_000)));
     }
 
     #[test]
-    fn idle_is_who_waits_for_no_answer() {
+    fn idle_fraction_is_time_without_pending_batch() {
         // Two clients: one waits from 20 to 50 ms, the other from 60 on.
         let one = flow(&[(1, 10, [10, 20, 50]), (2, 10, [50, 60, 900])], 100);
         assert_eq!(one.idle(0), Some(650));
         let two = flow(&[(1, 10, [10, 20, 50]), (1, 10, [20, 30, 60])], 100);
-        assert_eq!(two.idle(0), None, "it does not wait for every answer");
+        assert_eq!(two.idle(0), None, "the client is not synchronous");
     }
 }

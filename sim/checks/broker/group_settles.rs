@@ -1,9 +1,10 @@
-//! After everything is healed, and while clients go on, each consumer group comes to rest: all its members
-//! are in one generation, and every partition that it has ever read has an owner there. So a rebalance ends,
-//! and no member waits for ever.
+//! After all faults are healed, and while clients keep running, each consumer group stabilises: all
+//! its members are in one generation, and every partition ever assigned in the group has an owner
+//! in that generation. So every rebalance ends, and no member waits forever.
 //!
-//! A run whose clients do not go on (`recovery`) is vacuous. Members that leave and come back keep a
-//! group from resting only for as long as the others take. Left out: how long it took; `settle` bounds that.
+//! A run whose clients stop at the heal (no `recovery`) is vacuous. Members that leave and rejoin
+//! only delay stabilisation by the time that the others need to rebalance. That time is not checked
+//! here; `settle` bounds it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,26 +20,27 @@ use crate::common::phase::enters;
 use crate::common::word::{eventually, plain};
 
 pub const WORD: CheckWord = eventually(
-    "once everything is healed, and while clients go on, the members of each consumer group are in one \
-     generation, in which every partition has an owner",
+    "after all faults are healed, and while clients keep running, the members of each consumer \
+     group reach one generation in which every partition has an owner",
     plain::<GroupSettles>,
 );
 
-/// A group, by its members' hosts.
+/// The members of one group, identified by their hosts.
 #[derive(Default)]
 struct Members {
-    /// Where each is: its generation and its part, or that it waits.
+    /// Each member's generation and assignment, or `None` while it waits for an assignment.
     parts: BTreeMap<usize, Option<(i32, Vec<Place>)>>,
-    /// All that was ever read.
+    /// Every partition that was ever assigned.
     places: BTreeSet<Place>,
-    /// Whose members with partitions were heard since everything was healed.
+    /// The members that have been active since the heal.
     heard: BTreeSet<usize>,
-    /// It has rested since then.
+    /// Whether the group has been stable at some point since the heal.
     rested: bool,
 }
 
 impl Members {
-    /// Whether it rests: nothing is lacking, and whoever has partitions has been answered.
+    /// Whether the rebalance is complete and every member with partitions has been active since the
+    /// heal.
     fn rests(&self) -> bool {
         let works =
             |part: &Option<(i32, Vec<Place>)>| part.as_ref().is_some_and(|p| !p.1.is_empty());
@@ -48,11 +50,11 @@ impl Members {
             && working.all(|(host, _)| self.heard.contains(host))
     }
 
-    /// What it lacks.
+    /// Returns the reason why the rebalance is incomplete, if it is.
     fn lacks(&self) -> Option<String> {
         let waits = self.parts.iter().find(|(_, part)| part.is_none());
         if let Some((host, _)) = waits {
-            return Some(format!("client {host} waits for its part"));
+            return Some(format!("client {host} is still waiting for its assignment"));
         }
         let parts: Vec<&(i32, Vec<Place>)> = self.parts.values().flatten().collect();
         let newest = parts.iter().map(|(generation, _)| *generation).max()?;
@@ -61,7 +63,7 @@ impl Members {
         }
         let owned: BTreeSet<&Place> = parts.iter().flat_map(|(_, places)| places).collect();
         let free = self.places.iter().find(|place| !owned.contains(place));
-        free.map(|place| format!("nobody reads {place}"))
+        free.map(|place| format!("{place} has no owner"))
     }
 }
 
@@ -69,7 +71,7 @@ impl Members {
 struct GroupSettles {
     groups: BTreeMap<Arc<str>, Members>,
     healed: bool,
-    /// Whether clients went on after that.
+    /// Whether there was any group event after the heal.
     goes_on: bool,
 }
 
@@ -112,7 +114,7 @@ impl GroupSettles {
     fn stands(&self) -> Standing {
         let awaits = |(group, members): (&Arc<str>, &Members)| {
             let why = members.lacks().unwrap_or_else(|| "it has no members".into());
-            (!members.rested).then(|| format!("{group} to come to rest: {why}"))
+            (!members.rested).then(|| format!("group {group} did not stabilise: {why}"))
         };
         match self.groups.iter().find_map(awaits).filter(|_| self.goes_on) {
             Some(text) => Standing::Awaits(text),
@@ -154,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_rests_when_all_have_their_parts_and_nothing_is_left_over() {
+    fn group_is_stable_when_all_members_and_partitions_are_assigned() {
         let mut check = GroupSettles::default();
         let group: Arc<str> = "g".into();
         let given = |generation, partitions: std::ops::Range<u32>| GroupEvent::Assigned {
@@ -170,14 +172,17 @@ mod tests {
         check.note(1, &given(1, 0..2));
         check.note(2, &GroupEvent::Joins { group: group.clone() });
         check.heals();
-        assert_eq!(awaits(&check), "", "nobody has gone on yet");
+        assert_eq!(awaits(&check), "", "no group event since the heal");
         check.note(1, &GroupEvent::Joins { group: group.clone() });
-        assert_eq!(awaits(&check), "g to come to rest: client 1 waits for its part");
+        assert_eq!(
+            awaits(&check),
+            "group g did not stabilise: client 1 is still waiting for its assignment"
+        );
         check.note(1, &given(2, 0..1));
         check.note(2, &given(2, 0..0));
-        assert_eq!(awaits(&check), "g to come to rest: nobody reads t-1");
+        assert_eq!(awaits(&check), "group g did not stabilise: t-1 has no owner");
         check.note(2, &given(2, 1..2));
         check.note(2, &GroupEvent::Joins { group: group.clone() });
-        assert_eq!(awaits(&check), "", "it has rested");
+        assert_eq!(awaits(&check), "", "the group was stable once");
     }
 }

@@ -1,7 +1,8 @@
-//! Who may lead a partition next without losing anything: whoever is in sync, as far as brokers have said.
+//! Tracks which replicas can become a partition's next leader without data loss: the ISR, as
+//! inferred from broker events.
 //!
-//! Nobody knows for sure from outside what the controller has agreed to, so all that may hold is kept. Left
-//! out: unclean leaders.
+//! An observer cannot be sure which ISR changes the controller has committed, so every possible ISR
+//! is kept. Not modelled: unclean leader elections.
 
 use std::collections::BTreeSet;
 
@@ -9,21 +10,23 @@ use broker::event::BrokerEvent;
 
 use crate::broker::partition::host_of;
 
-/// Who is left of a partition's replicas.
+/// The replicas of one partition that are eligible for a clean leader election.
 #[derive(Default)]
 pub(crate) struct Heirs {
-    /// Who is in sync, or may be: whom the last leader counted or had asked for, and whom of those the
-    /// controller left when it fenced others while nobody led.
+    /// Every ISR that the controller may hold: the last leader's, those that it proposed, and what
+    /// remained of them as the controller fenced brokers while there was no leader.
     in_sync: Vec<Vec<i32>>,
-    /// Whom the last leader counted.
+    /// The ISR according to the last leader.
     counted: Vec<i32>,
     epoch: i32,
 }
 
 impl Heirs {
-    /// `fenced` are those that the controller has given up, perhaps before the leader learns of it.
+    /// Updates the possible ISRs from a broker event. `fenced` holds the brokers that the
+    /// controller has fenced, which the leader may not know yet.
     pub(crate) fn leader_says(&mut self, event: &BrokerEvent, fenced: &BTreeSet<i32>) {
-        // A leader that never began, because it had gone: it was in sync, perhaps as the last.
+        // The elected leader may have died before it started. It was in the ISR, perhaps as the
+        // only member.
         if let BrokerEvent::FollowerBegins { epoch, leader, .. } = event
             && *epoch > self.epoch
         {
@@ -51,8 +54,9 @@ impl Heirs {
         }
     }
 
-    /// The controller holds a broker for gone: it is in sync only where it is the last. If one did so before
-    /// (`again`), that controller had no majority any more, and others may have gone in between.
+    /// Removes a fenced broker from every possible ISR of which it is not the last member. If it
+    /// was `already_fenced`, the earlier controller had lost its majority, and other brokers may
+    /// have been fenced in between.
     pub(crate) fn fences(&mut self, broker: i32, again: bool) {
         for isr in self.in_sync.iter_mut().filter(|isr| isr.len() > 1) {
             isr.retain(|id| *id != broker);
@@ -62,7 +66,7 @@ impl Heirs {
         }
     }
 
-    /// Whether nobody may be there who could lead.
+    /// Whether some possible ISR consists only of brokers that refuse to serve.
     pub(crate) fn are_gone(&self, refuses: impl Fn(usize) -> bool) -> bool {
         self.in_sync.iter().any(|isr| isr.iter().all(|broker| refuses(host_of(*broker))))
     }
@@ -74,35 +78,35 @@ mod tests {
     use crate::broker::in_sync::tests::{begins, place};
 
     #[test]
-    fn nobody_leads_if_all_in_sync_refuse() {
+    fn no_candidate_if_whole_isr_refuses_to_serve() {
         let nobody = BTreeSet::new();
         let says = |heirs: &mut Heirs, event: &BrokerEvent| {
             heirs.leader_says(event, &nobody);
         };
         let mut heirs = Heirs::default();
-        assert!(!heirs.are_gone(|_| true), "nobody has led yet");
+        assert!(!heirs.are_gone(|_| true), "there has been no leader yet");
         says(&mut heirs, &begins(3, 0, &[1, 2]));
         assert!(!heirs.are_gone(|host| host == 0));
         says(&mut heirs, &BrokerEvent::IsrAsked { place: place(), epoch: 3, isr: vec![1] });
-        assert!(heirs.are_gone(|host| host == 0), "the controller may have agreed");
+        assert!(heirs.are_gone(|host| host == 0), "the controller may have accepted the proposal");
         says(&mut heirs, &begins(4, 0, &[2, 3]));
         says(&mut heirs, &begins(3, 0, &[1]));
         assert!(!heirs.are_gone(|host| host == 0));
         let follows = |epoch, leader| BrokerEvent::FollowerBegins { place: place(), epoch, leader };
         says(&mut heirs, &follows(5, 1));
-        assert!(heirs.are_gone(|host| host == 0), "whom others follow, and who never led");
+        assert!(heirs.are_gone(|host| host == 0), "n1 was elected but never started to lead");
         says(&mut heirs, &begins(5, 0, &[2, 3]));
         says(&mut heirs, &follows(5, 1));
         assert!(!heirs.are_gone(|host| host == 0));
         heirs.fences(2, false);
         heirs.fences(3, false);
-        assert!(heirs.are_gone(|host| host == 2), "fenced last, it alone is in sync");
-        assert!(!heirs.are_gone(|host| host == 1), "who was fenced first is not asked for");
+        assert!(heirs.are_gone(|host| host == 2), "n3 was fenced last, so it is the whole ISR");
+        assert!(!heirs.are_gone(|host| host == 1), "n2 was fenced first, so it left the ISR");
         heirs.fences(4, true);
-        assert!(!heirs.are_gone(|host| host == 3), "it has no copy");
+        assert!(!heirs.are_gone(|host| host == 3), "n4 is not a replica");
         heirs.fences(2, true);
-        assert!(heirs.are_gone(|host| host == 1), "it was not fenced first after all");
+        assert!(heirs.are_gone(|host| host == 1), "n2 was not fenced first after all");
         heirs.leader_says(&begins(6, 0, &[1, 2]), &BTreeSet::from([2]));
-        assert!(heirs.are_gone(|host| host == 0), "the controller may have left it alone");
+        assert!(heirs.are_gone(|host| host == 0), "the controller may have shrunk the ISR to n1");
     }
 }

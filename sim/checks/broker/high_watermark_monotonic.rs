@@ -1,12 +1,14 @@
-//! What consumers can see of a partition never shrinks. A leader's high watermark, as it shows it to
-//! consumers, only grows; and whoever leads in a later epoch shows nothing before it can show all that was
-//! ever shown in an earlier one, whatever restarts lie between. A leader that knows no better may go on in
-//! its old epoch and show less, but never more than the next one began with.
+//! The range of a partition that is visible to consumers never shrinks. The high watermark that a
+//! leader exposes to consumers only grows. A later leader exposes no high watermark until it has
+//! reached the highest one of all earlier epochs, even across restarts. A deposed leader that is
+//! unaware of its successor may keep exposing a lower one in its old epoch, but never more than the
+//! successor's first.
 //!
-//! This holds since a watermark lies within what every replica in sync has, and the next leader, one of
-//! them, waits until it can show all that its log held when it began. After a leader that may have lost
-//! what was committed (unclean, or with a harmed disk) it is claimed anew. Left out: what followers know.
-//! Source: KIP-207; the report `chronik_releases` keeps the watermark where one crash loses it.
+//! This holds because every in-sync replica has all records below the high watermark, and the next
+//! leader, which is one of them, waits until its high watermark reaches the log end offset at its
+//! election. The check starts over after a leader that may have lost committed records (unclean, or
+//! with a corrupted disk). Not checked: the high watermarks of followers. Source: KIP-207. In the
+//! report `chronik_releases`, the high watermark is stored where a single crash loses it.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +21,13 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "what consumers can see of a partition never shrinks, over leaders and restarts",
+    "the high watermark that consumers see never decreases, even across leader changes and \
+     restarts",
     plain::<HighWatermarkMonotonic>,
 );
 
-/// What was shown in an epoch: least, most, and by whom most.
+/// The lowest and highest high watermark exposed in an epoch, and the host that exposed the
+/// highest.
 #[derive(Clone, Copy)]
 struct Shown {
     least: i64,
@@ -44,8 +48,8 @@ impl Watermarks {
         self.epochs.retain(|epoch, _| since.counts(*epoch));
     }
 
-    /// A leader shows records before `end`. In its epoch it may have shown more only to who asked later:
-    /// answers overtake each other, watermarks do not.
+    /// Checks a high watermark `end` that a leader exposes. Within an epoch it may decrease only if
+    /// `is_response`, because fetch responses can be reordered but watermark updates cannot.
     fn shows(&mut self, host: usize, epoch: i32, end: i64, answers: bool) -> Result<(), String> {
         if !self.since.counts(epoch) {
             return Ok(());
@@ -54,17 +58,21 @@ impl Watermarks {
         if let Some((before, shown)) = self.epochs.range(..epoch).next_back()
             && shown.most > end
         {
-            return Err(format!("{} had shown it up to {}", who(shown, *before), shown.most));
+            return Err(format!("{} had already exposed {}", who(shown, *before), shown.most));
         }
         if let Some((after, shown)) = self.epochs.range(epoch + 1..).next()
             && shown.least < end
         {
-            return Err(format!("{} has begun with {}", who(shown, *after), shown.least));
+            return Err(format!(
+                "its successor {} started with only {}",
+                who(shown, *after),
+                shown.least
+            ));
         }
         let new = Shown { least: end, most: end, host };
         let shown = self.epochs.entry(epoch).or_insert(new);
         if !answers && end < shown.most {
-            return Err(format!("it had shown it up to {}", shown.most));
+            return Err(format!("it had already exposed {}", shown.most));
         }
         shown.least = shown.least.min(end);
         if end > shown.most {
@@ -91,7 +99,11 @@ impl HighWatermarkMonotonic {
             _ => return Ok(()),
         };
         at(&mut self.places, place).shows(host, epoch, end, answers).map_err(|why| {
-            let text = format!("{} shows {place} up to {end} in epoch {epoch}; {why}", node(host));
+            let text = format!(
+                "{} exposed an out-of-order high watermark for {place}: {end} in epoch {epoch}; \
+                 {why}",
+                node(host)
+            );
             Finding::at(host, text)
         })
     }
@@ -120,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn later_leaders_show_more_and_older_ones_no_more_than_those_began_with() {
+    fn watermarks_ordered_by_epoch_pass() {
         let facts = [
             (0, shows(1, 10)),
             (0, served(1, 4, 10)),
@@ -134,27 +146,39 @@ mod tests {
     }
 
     #[test]
-    fn a_watermark_that_goes_back_is_found() {
+    fn decreasing_watermark_is_a_violation() {
         let own = judge(&[(0, shows(1, 10)), (0, shows(1, 9))]).unwrap_err();
-        assert_eq!(own, "n1 shows t-0 up to 9 in epoch 1; it had shown it up to 10");
+        assert_eq!(
+            own,
+            "n1 exposed an out-of-order high watermark for t-0: 9 in epoch 1; it had already \
+             exposed 10"
+        );
         let next = judge(&[(0, shows(1, 10)), (1, shows(3, 9))]).unwrap_err();
-        assert_eq!(next, "n2 shows t-0 up to 9 in epoch 3; n1 in epoch 1 had shown it up to 10");
+        assert_eq!(
+            next,
+            "n2 exposed an out-of-order high watermark for t-0: 9 in epoch 3; n1 in epoch 1 had \
+             already exposed 10"
+        );
         assert!(judge(&[(0, shows(1, 10)), (1, served(3, 2, 9))]).is_err());
     }
 
     #[test]
-    fn an_old_leader_that_gets_further_than_the_next_one_began_is_found() {
+    fn old_leader_passing_successors_first_watermark_is_a_violation() {
         let old = judge(&[(0, shows(1, 10)), (1, shows(3, 10)), (0, shows(1, 11))]).unwrap_err();
-        assert_eq!(old, "n1 shows t-0 up to 11 in epoch 1; n2 in epoch 3 has begun with 10");
+        assert_eq!(
+            old,
+            "n1 exposed an out-of-order high watermark for t-0: 11 in epoch 1; its successor n2 \
+             in epoch 3 started with only 10"
+        );
     }
 
     #[test]
-    fn after_a_leader_that_lost_something_it_is_claimed_anew() {
+    fn check_starts_over_after_history_reset() {
         let mut marks = Watermarks::default();
         marks.shows(0, 1, 10, false).unwrap();
         marks.anew(2);
         marks.shows(1, 2, 3, false).unwrap();
-        marks.shows(0, 1, 20, false).expect("an epoch that counts no more");
+        marks.shows(0, 1, 20, false).expect("epochs before the reset are ignored");
         assert!(marks.shows(2, 3, 2, false).is_err());
     }
 }

@@ -1,13 +1,14 @@
-//! A record of an idempotent producer is in its partition once, and records are there in the order in which
-//! the producer counted them, however often they had to be sent. Whoever reads, during the load or after
-//! the blackout, finds a record at one offset, and a later one of the same producer at a later offset. The
-//! ids that tell producers apart are given out once.
+//! Each record of an idempotent producer appears in its partition once, in the producer's order,
+//! however often it was retried. Every reader, during the load phase or after the final fault,
+//! finds a record at the same offset, and later records of the same producer at later offsets. Each
+//! producer id is assigned only once.
 //!
-//! A producer that gave a batch up does not know whether it is there, and goes on under a new id: what it
-//! sent before may still come in, after what it sent since. So such a record may be anywhere, but once.
-//! After a leader that may have lost what was committed, records that were read may be written again, and
-//! the partition is no longer judged. Left out: producers that are not idempotent; what nobody read.
-//! Source: KIP-98, KIP-360; Jepsen's Kafka checker (duplicates, reordered writes).
+//! A producer that abandons a batch does not know whether it was written, and continues under a new
+//! id. The abandoned batch may still arrive after later ones, so its records may appear at any
+//! position, but only once. After a leader that may have lost committed records, records that were
+//! already read may be written again, so the partition is no longer checked. Also not checked:
+//! non-idempotent producers, and records that no client read. Source: KIP-98, KIP-360; Jepsen's
+//! Kafka checker (duplicates, reordered writes).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,24 +24,24 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "each record of an idempotent producer is in its partition once, in the producer's order",
+    "each record of an idempotent producer appears in its partition once, in the producer's order",
     plain::<IdempotentOnce>,
 );
 
 /// The records of a producer in a partition.
 #[derive(Default)]
 struct Records {
-    /// Their offsets.
+    /// Maps record numbers to the offsets at which they were read.
     offsets: Runs<()>,
-    /// Those that it gave up.
+    /// The records that the producer abandoned.
     given_up: Numbers,
 }
 
 #[derive(Default)]
 struct Partition {
-    /// Of idempotent producers.
+    /// The records of each idempotent producer, by client.
     clients: BTreeMap<u64, Records>,
-    /// A leader may have lost what was committed.
+    /// Whether a leader may have lost committed records.
     anew: bool,
 }
 
@@ -51,16 +52,16 @@ impl Records {
             let record = clash.number;
             let (_, one) = clash.was;
             let (_, other) = clash.is;
-            format!("is there twice: record {record} at {one} and at {other}")
+            format!("contain a duplicate: record {record} is at offsets {one} and {other}")
         })?;
         let [Some(run), before, after] = self.offsets.around(first) else { return Ok(()) };
         let pairs = [before.map(|before| (before, run)), after.map(|after| (run, after))];
         for (one, next) in pairs.into_iter().flatten() {
-            // The last record of the one comes before the first of the next.
+            // The last record of `one` must precede the first record of `next`.
             let late = self.given_up.missing(one.first, one.len).is_none();
             if one.to + one.len > next.to && !late {
                 return Err(format!(
-                    "is there in another order: record {} at {}, record {} at {}",
+                    "are out of order: record {} is at offset {}, record {} at offset {}",
                     one.end() - 1,
                     one.to + one.len - 1,
                     next.first,
@@ -107,7 +108,7 @@ impl IdempotentOnce {
                 if let (Some(records), Ok(offset)) = (records, offset) {
                     let judged = records.are_at(*first, *count, offset);
                     return judged
-                        .map_err(|why| format!("{place}: what client {client} sent {why}"));
+                        .map_err(|why| format!("{place}: the records of client {client} {why}"));
                 }
             }
             _ => {}
@@ -118,7 +119,7 @@ impl IdempotentOnce {
     fn gives(&mut self, host: usize, producer: i64) -> Result<(), String> {
         match self.ids.insert(producer) {
             true => Ok(()),
-            false => Err(format!("{} gives producer id {producer} out again", node(host))),
+            false => Err(format!("{} assigned producer id {producer} a second time", node(host))),
         }
     }
 }
@@ -188,42 +189,46 @@ mod tests {
     }
 
     #[test]
-    fn each_record_is_there_once_for_every_reader() {
+    fn rereading_records_at_same_offsets_passes() {
         judge(&[read(7, 0, 5, 10), read(7, 9, 3, 20), read(7, 0, 5, 10), read(7, 5, 4, 16)])
             .unwrap();
         judge(&[read(8, 0, 5, 10), read(8, 0, 5, 20), read(8, 7, 1, 3)])
-            .expect("it promises nothing");
+            .expect("a non-idempotent producer has no guarantee");
     }
 
     #[test]
-    fn a_record_that_is_there_twice_is_found() {
+    fn duplicate_record_is_a_violation() {
         let text = judge(&[read(7, 0, 5, 10), read(7, 3, 2, 15)]).unwrap_err();
-        assert_eq!(text, "t-0: what client 7 sent is there twice: record 3 at 13 and at 15");
+        assert_eq!(
+            text,
+            "t-0: the records of client 7 contain a duplicate: record 3 is at offsets 13 and 15"
+        );
     }
 
     #[test]
-    fn another_order_is_found_whichever_is_read_first() {
+    fn reordering_is_detected_in_either_read_order() {
         let text = judge(&[read(7, 5, 2, 10), read(7, 0, 5, 12)]).unwrap_err();
         assert_eq!(
             text,
-            "t-0: what client 7 sent is there in another order: record 4 at 16, record 5 at 10"
+            "t-0: the records of client 7 are out of order: record 4 is at offset 16, record 5 \
+             at offset 10"
         );
         assert!(judge(&[read(7, 0, 5, 12), read(7, 5, 2, 10)]).is_err());
     }
 
     #[test]
-    fn what_was_given_up_may_come_late_and_only_once() {
+    fn abandoned_batch_may_arrive_late_but_only_once() {
         judge(&[read(7, 5, 2, 10), given_up(0, 5), read(7, 0, 5, 12)]).unwrap();
         let late = [read(7, 5, 2, 10), given_up(0, 2), read(7, 0, 5, 12)];
-        assert!(judge(&late).is_err(), "not all of it was given up");
+        assert!(judge(&late).is_err(), "only part of the range was abandoned");
         assert!(judge(&[given_up(0, 5), read(7, 0, 5, 12), read(7, 0, 5, 22)]).is_err());
     }
 
     #[test]
-    fn an_id_is_given_out_once() {
+    fn producer_id_is_assigned_only_once() {
         let mut check = IdempotentOnce::default();
         check.gives(0, 5).unwrap();
         check.gives(1, 6).unwrap();
-        assert_eq!(check.gives(2, 5).unwrap_err(), "n3 gives producer id 5 out again");
+        assert_eq!(check.gives(2, 5).unwrap_err(), "n3 assigned producer id 5 a second time");
     }
 }

@@ -1,10 +1,10 @@
-//! Who is in sync as each leader counts, and how far each replica's log is durable: what the claims about
-//! replication are held against. Both are what brokers recorded when it began to hold, so the order of
-//! facts decides, and no leader's memory of its followers is asked.
+//! Tracks each leader's ISR and each replica's durable log end, for the replication checks. Brokers
+//! emit both at the moment they take effect, so the order of events is authoritative, and a
+//! leader's view of its followers' progress is not used.
 //!
-//! A log that is opened is as durable as it is long: whoever opens one has synced what it found. Where the
-//! settings leave it to the system to sync, what is written counts. Left out: replicas that a leader has
-//! asked for and does not count with yet.
+//! A freshly opened log is durable up to its end, because the broker fsyncs what it finds. If the
+//! settings leave flushing to the OS, written data counts as durable. Not tracked: replicas that a
+//! leader has proposed for the ISR but does not count yet.
 
 use std::collections::BTreeMap;
 
@@ -13,35 +13,35 @@ use broker::event::BrokerEvent;
 
 use crate::broker::partition::{Places, Since, at, host_of};
 
-/// All partitions.
+/// The ISRs and durable log ends of all partitions.
 #[derive(Default)]
 pub(crate) struct InSync {
     places: Places<Copies>,
 }
 
-/// One partition.
+/// The replicas of one partition.
 #[derive(Default)]
 struct Copies {
     /// The first offset that is not durable, by host.
     durable: BTreeMap<usize, i64>,
-    /// Hosts that lead, or did before they died.
+    /// The hosts that are leaders, or were when they died.
     leads: BTreeMap<usize, Leads>,
     since: Since,
 }
 
-/// A leader's view.
+/// The epoch and ISR according to one leader.
 struct Leads {
     epoch: i32,
     isr: Vec<i32>,
 }
 
 impl InSync {
-    /// A leader begins that may lack what was committed before.
+    /// Ignores epochs before `epoch`, whose leader may lack previously committed records.
     pub(crate) fn anew(&mut self, place: &Place, epoch: i32) {
         at(&mut self.places, place).since.anew(epoch);
     }
 
-    /// Takes notice of what a broker says.
+    /// Updates the state from an event that the broker on `host` emitted.
     pub(crate) fn notes(&mut self, host: usize, event: &BrokerEvent) {
         match event {
             BrokerEvent::LogOpened { place, end, .. } => {
@@ -57,7 +57,8 @@ impl InSync {
                 *durable = (*durable).min(*end);
             }
             BrokerEvent::LogStarts { place, start } => {
-                // One that ended before that begins anew there, and lacks nothing that is left.
+                // A log that ended before `start` now restarts there, so it lacks no retained
+                // record.
                 let durable = at(&mut self.places, place).durable.entry(host).or_default();
                 *durable = (*durable).max(*start);
             }
@@ -76,20 +77,20 @@ impl InSync {
         }
     }
 
-    /// How far a replica's log is durable.
+    /// Returns the first offset that is not durable in `broker`'s log.
     pub(crate) fn durable(&self, place: &Place, broker: i32) -> i64 {
         let copies = self.places.get(place);
         copies.and_then(|c| c.durable.get(&host_of(broker))).copied().unwrap_or(0)
     }
 
-    /// Whom a leader counts as in sync, if it leads in that epoch.
+    /// Returns the ISR according to `host`, if it is the leader in `epoch`.
     pub(crate) fn counted(&self, place: &Place, host: usize, epoch: i32) -> Option<&[i32]> {
         let leads = self.places.get(place)?.leads.get(&host)?;
         (leads.epoch == epoch).then_some(leads.isr.as_slice())
     }
 
-    /// A replica in sync, as the leader counts, whose log is not durable up to `end`, and up to where it
-    /// is. Hosts that may have lost what they had are not asked.
+    /// Returns a member of the leader's ISR whose log is not durable up to `end`, with its durable
+    /// log end. Hosts with corrupted disks are ignored.
     pub(crate) fn lacks(
         &self,
         (place, host, epoch): (&Place, usize, i32),
@@ -109,45 +110,45 @@ impl InSync {
 pub(crate) mod tests {
     use super::*;
 
-    /// The place that tests of partitions use.
+    /// The partition that the broker checks' tests use.
     pub(crate) fn place() -> Place {
         Place::new("t", 0)
     }
 
-    /// A leader begins, and is in sync with those.
+    /// A broker becomes leader with log end `end` and the given ISR.
     pub(crate) fn begins(epoch: i32, end: i64, isr: &[i32]) -> BrokerEvent {
         let isr = isr.to_vec();
         BrokerEvent::LeaderBegins { place: place(), epoch, end, isr, unclean: false }
     }
 
-    /// A leader counts with others; it knows the ends of their logs, by broker.
+    /// The leader's ISR changes to the brokers in `ends`, which holds (broker, log end) pairs.
     pub(crate) fn changed(epoch: i32, ends: &[(i32, i64)], watermark: i64) -> BrokerEvent {
         let isr = ends.iter().map(|(broker, _)| *broker).collect();
         let ends = ends.to_vec();
         BrokerEvent::IsrChanged { place: place(), epoch, isr, ends, watermark }
     }
 
-    /// The log is durable up to there.
+    /// The log is durable before `end`.
     pub(crate) fn synced(end: i64) -> BrokerEvent {
         BrokerEvent::Synced { place: place(), end, batches: 1 }
     }
 
-    /// A log is opened.
+    /// A log that ends at `end` is opened.
     pub(crate) fn opened(end: i64) -> BrokerEvent {
         BrokerEvent::LogOpened { place: place(), start: 0, end, torn: 0, read: 0 }
     }
 
-    /// A log is cut.
+    /// A log is truncated to `end`.
     pub(crate) fn cut(end: i64, epoch: i32) -> BrokerEvent {
         BrokerEvent::Truncated { place: place(), end, epoch }
     }
 
-    /// What lies before an offset is deleted.
+    /// The records before `start` are deleted.
     pub(crate) fn starts(start: i64) -> BrokerEvent {
         BrokerEvent::LogStarts { place: place(), start }
     }
 
-    /// A batch is appended.
+    /// A leader appends a batch.
     pub(crate) fn appended(epoch: i32, first: i64, last: i64, crc: u32) -> BrokerEvent {
         let producer = -1;
         let producer_epoch = -1;
@@ -167,17 +168,17 @@ pub(crate) mod tests {
         }
     }
 
-    /// A leader shows so much.
+    /// A leader exposes `end` as its high watermark.
     pub(crate) fn shows(epoch: i32, end: i64) -> BrokerEvent {
         BrokerEvent::Watermark { place: place(), epoch, end, leads: true }
     }
 
-    /// A consumer is served.
+    /// A consumer is served records up to and including offset `last`.
     pub(crate) fn served(epoch: i32, last: i64, watermark: i64) -> BrokerEvent {
         BrokerEvent::Served { place: place(), epoch, first: 0, last, to: -1, watermark }
     }
 
-    /// A produce request is answered.
+    /// A produce request is acknowledged.
     pub(crate) fn acked(epoch: i32, last: i64, acks: i16) -> BrokerEvent {
         let isr = 2;
         let min_isr = 2;
@@ -195,18 +196,22 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn who_lacks_what_is_asked_of_those_in_sync() {
+    fn lagging_replica_is_found_within_isr() {
         let ledger = ledger();
         let t = place();
         assert_eq!(ledger.lacks((&t, 0, 3), 10, |_| false), None);
         assert_eq!(ledger.lacks((&t, 0, 3), 11, |_| false), Some((2, 10)));
         assert_eq!(ledger.lacks((&t, 0, 3), 21, |_| false), Some((1, 20)));
-        assert_eq!(ledger.lacks((&t, 0, 3), 11, |host| host == 1), None, "its disk was harmed");
-        assert_eq!(ledger.lacks((&t, 0, 4), 11, |_| false), None, "it does not lead in that epoch");
+        assert_eq!(ledger.lacks((&t, 0, 3), 11, |host| host == 1), None, "n2's disk is corrupted");
+        assert_eq!(
+            ledger.lacks((&t, 0, 4), 11, |_| false),
+            None,
+            "n1 is not the leader in epoch 4"
+        );
     }
 
     #[test]
-    fn a_cut_and_a_restart_change_what_is_durable() {
+    fn truncation_and_restart_change_durable_end() {
         let mut ledger = ledger();
         let t = place();
         ledger.notes(1, &cut(15, 3));
@@ -218,7 +223,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_was_before_a_new_beginning_does_not_count() {
+    fn epochs_before_history_reset_are_ignored() {
         let mut ledger = ledger();
         let t = place();
         ledger.anew(&t, 4);

@@ -1,8 +1,8 @@
-//! Should be seen now and then: a leader counts with more in-sync replicas than it did.
-//! A sweep without that has not tested that replicas catch up and count again.
+//! A `sometimes` check: a leader's ISR grew. A sweep in which this never happens has not tested
+//! that replicas catch up and rejoin the ISR.
 //!
-//! What a new leader begins with is no change, and what follows the blackout does not count. Who may join
-//! or leave is the business of `isr_rules`.
+//! A new leader's initial ISR is not a change, and events after the final fault are ignored.
+//! `isr_rules` checks which replicas may join or leave.
 
 use std::cmp::Ordering;
 
@@ -14,7 +14,7 @@ use crate::broker::isr_shrunk::changes;
 use crate::common::counter::seen;
 use crate::common::word::sometimes;
 
-pub const WORD: CheckWord = sometimes("a replica that had fallen behind came back in sync", |a| {
+pub const WORD: CheckWord = sometimes("a replica that had fallen behind rejoined the ISR", |a| {
     seen::<BrokerEvent>(a, sees())
 });
 

@@ -1,14 +1,19 @@
-//! The rules of in-sync replicas. A leader is one of them, and was one of those its predecessor counted or
-//! had asked for; with `isr_rules(unclean)` it may have been elected though it was not. Acks=all is
-//! answered only while min.insync.replicas are in sync, and only once each of them, by its own word, has
-//! the records durable. A replica joins only once it has all that any leader has shown, by the leader's
-//! knowledge and by its own. So a leader that drops a replica before the controller has agreed is found
-//! when it acknowledges what that replica lacks, or when the controller elects it.
+//! The rules for the set of in-sync replicas (ISR):
+//! - A leader is in its own ISR, and was in an ISR that its predecessor had or proposed.
+//!   `isr_rules(unclean)` also allows unclean elections.
+//! - An acks=all request is acknowledged only while the ISR has at least min.insync.replicas
+//!   members, and only after each member has reported the records as durable.
+//! - A replica joins the ISR only once it has all records below every exposed high watermark,
+//!   according to both the leader and the replica itself.
 //!
-//! With these rules every replica that may be elected has what was acknowledged and what was read. A
-//! replica whose disk a fault had harmed is not asked what it has; after an unclean leader only later
-//! epochs count. Left out: how long a replica may lag; whether the controller answers at all. Source:
-//! Kafka's replication design, KIP-497 (the controller decides), KIP-841 (who may be elected).
+//! A leader that drops a replica before the controller agrees is therefore caught when it
+//! acknowledges records that the replica lacks, or when the controller elects that replica.
+//!
+//! Under these rules, every electable replica has all records that were acknowledged or read. The
+//! logs of replicas whose disk a fault has corrupted are ignored. After an unclean election only
+//! later epochs are checked. Not checked: how long a replica may lag, and whether the controller
+//! responds at all. Source: Kafka's replication design, KIP-497 (the controller decides ISR
+//! changes), KIP-841 (which replicas may be elected).
 
 use std::collections::BTreeSet;
 
@@ -22,8 +27,9 @@ use crate::common::node::node;
 use crate::common::word::always;
 
 pub const WORD: CheckWord = always(
-    "acks=all waits for all replicas in sync, min.insync.replicas at least, and none joins or \
-     leads that lacks what is visible; `unclean` in parentheses: unless it was elected so",
+    "acks=all waits for the whole ISR, which has at least min.insync.replicas members, and no \
+     replica joins the ISR or becomes leader while it lacks records visible to consumers; \
+     `unclean` in parentheses allows unclean leader elections",
     make,
 );
 
@@ -31,21 +37,21 @@ fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     match argument {
         None => Ok(Box::new(IsrRules::default())),
         Some("unclean") => Ok(Box::new(IsrRules { unclean: true, ..IsrRules::default() })),
-        Some(text) => Err(format!("write `isr_rules` or `isr_rules(unclean)`, not `({text})`")),
+        Some(text) => Err(format!("expected `isr_rules` or `isr_rules(unclean)`, not `({text})`")),
     }
 }
 
-/// Who may be in sync with a partition.
+/// The replicas that may be in a partition's ISR.
 #[derive(Default)]
 struct Partition {
     since: Since,
-    /// The latest epoch that began.
+    /// The latest epoch that a leader has started.
     epoch: i32,
-    /// Whom its leader counts; nobody began yet if it is empty.
+    /// The ISR according to the latest leader. Empty until the first leader starts.
     counted: Vec<i32>,
-    /// Whom it has asked for since.
+    /// The brokers in ISRs that the leader has proposed since `isr` last changed.
     asked: BTreeSet<i32>,
-    /// The first offset that no leader has shown.
+    /// The highest high watermark that any leader has exposed.
     shown: i64,
 }
 
@@ -59,7 +65,10 @@ impl Partition {
     ) -> Result<(), String> {
         let me = broker_on(host);
         if !isr.contains(&me) {
-            return Err(format!("leads and is not in sync; {} are", list(isr)));
+            return Err(format!(
+                "became leader but is not in its own ISR; the ISR is {}",
+                list(isr)
+            ));
         }
         if epoch < self.epoch {
             return Ok(());
@@ -70,12 +79,15 @@ impl Partition {
         self.epoch = epoch;
         self.asked.clear();
         match known && !was && !unclean {
-            true => Err(format!("leads and was not in sync; {} were", list(&before))),
+            true => Err(format!(
+                "became leader but was not in the previous ISR; that ISR was {}",
+                list(&before)
+            )),
             false => Ok(()),
         }
     }
 
-    /// Whoever was in sync before that epoch was so in a topic that is deleted.
+    /// Forgets an ISR from before `epoch`, because it belonged to a deleted topic.
     fn deleted(&mut self, epoch: i32) {
         if self.epoch < epoch {
             self.counted.clear();
@@ -93,7 +105,7 @@ impl Partition {
 
 #[derive(Default)]
 struct IsrRules {
-    /// Whether who was not in sync may lead.
+    /// Whether unclean leader elections are allowed.
     unclean: bool,
     in_sync: InSync,
     places: Places<Partition>,
@@ -107,7 +119,8 @@ impl IsrRules {
         partition.shown = 0;
     }
 
-    /// Who joins by a change, and lacks what was shown: its name and how far it has it.
+    /// Returns a violation text if the ISR change adds a replica that lacks records below the high
+    /// watermark.
     fn joins_early(
         &self,
         (host, event): (usize, &BrokerEvent),
@@ -126,14 +139,15 @@ impl IsrRules {
             let known = ends.iter().find(|(b, _)| b == broker).map_or(0, |(_, end)| *end);
             if known < *watermark {
                 return Some(format!(
-                    "lets n{broker} in, whose log ends at {known} as far as it knows; its high \
+                    "added n{broker} to the ISR with a known log end of only {known}; the high \
                      watermark is {watermark}"
                 ));
             }
             let durable = self.in_sync.durable(place, *broker);
             if durable < partition.shown {
                 return Some(format!(
-                    "lets n{broker} in, whose log is durable before {durable}; {} was shown",
+                    "added n{broker} to the ISR although it is durable only before offset \
+                     {durable}; the high watermark had reached {}",
                     partition.shown
                 ));
             }
@@ -151,11 +165,15 @@ impl IsrRules {
             return None;
         };
         if isr < min_isr {
-            return Some(format!("acknowledges {last} with {isr} in sync; {min_isr} have to be"));
+            return Some(format!(
+                "acknowledged offset {last} with an ISR of size {isr}; min.insync.replicas is \
+                 {min_isr}"
+            ));
         }
         let (broker, durable) = self.in_sync.lacks((place, host, *epoch), last + 1, harmed)?;
         Some(format!(
-            "acknowledges {last}, and n{broker}, in sync, has it durable before {durable} only"
+            "acknowledged offset {last}, but in-sync replica n{broker} is durable only before \
+             offset {durable}"
         ))
     }
 
@@ -235,7 +253,8 @@ mod tests {
             .map_err(|finding| finding.text)
     }
 
-    /// n1 leads with n2 in sync; they are durable before 20 and 10, n3 before 5.
+    /// n1 is the leader, n2 is in the ISR and n3 is not. Their logs are durable before offsets 20,
+    /// 10 and 5.
     fn then(facts: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let lead = begins(3, 0, &[1, 2]);
         let cluster = vec![(0, lead), (0, synced(20)), (1, synced(10)), (2, synced(5))];
@@ -243,15 +262,19 @@ mod tests {
     }
 
     #[test]
-    fn acks_of_all_wait_for_all_in_sync() {
+    fn acks_all_waits_for_whole_isr() {
         then(&[(0, acked(3, 9, -1)), (0, acked(3, 19, 1))]).unwrap();
         let text = then(&[(0, acked(3, 10, -1))]).unwrap_err();
-        assert_eq!(text, "t-0: n1 acknowledges 10, and n2, in sync, has it durable before 10 only");
-        assert!(then(&[(0, acked(3, 20, -1))]).unwrap_err().contains("n1, in sync"));
+        assert_eq!(
+            text,
+            "t-0: n1 acknowledged offset 10, but in-sync replica n2 is durable only before \
+             offset 10"
+        );
+        assert!(then(&[(0, acked(3, 20, -1))]).unwrap_err().contains("in-sync replica n1"));
     }
 
     #[test]
-    fn acks_of_all_need_so_many_in_sync() {
+    fn acks_all_requires_min_insync_replicas() {
         let acked = |isr| {
             let place = place();
             let epoch = 3;
@@ -264,51 +287,68 @@ mod tests {
         };
         then(&[(0, acked(2))]).unwrap();
         let text = then(&[(0, acked(1))]).unwrap_err();
-        assert!(text.ends_with("with 1 in sync; 2 have to be"), "{text}");
+        assert!(text.ends_with("with an ISR of size 1; min.insync.replicas is 2"), "{text}");
     }
 
     #[test]
-    fn a_leader_that_drops_a_replica_by_itself_is_found() {
+    fn leader_shrinking_isr_without_controller_is_caught() {
         let shrunk = changed(3, &[(1, 20)], 10);
         then(&[(0, shrunk.clone()), (0, acked(3, 19, -1))]).expect("the controller agreed");
-        then(&[(0, acked(3, 19, -1))]).expect_err("it says nothing of that");
+        then(&[(0, acked(3, 19, -1))]).expect_err("the ISR never shrank");
         let elected = then(&[(0, shrunk), (1, begins(4, 10, &[1, 2]))]).unwrap_err();
-        assert_eq!(elected, "t-0: n2 leads and was not in sync; n1 were");
+        assert_eq!(
+            elected,
+            "t-0: n2 became leader but was not in the previous ISR; that ISR was n1"
+        );
     }
 
     #[test]
-    fn who_was_in_sync_with_a_deleted_topic_counts_no_more() {
+    fn isr_of_deleted_topic_is_forgotten() {
         let new = begins(5, 0, &[3]);
         then(&[(2, new.clone())]).unwrap_err();
         then(&[(0, BrokerEvent::Deleted { place: place(), epoch: 5 }), (2, new)]).unwrap();
     }
 
     #[test]
-    fn a_replica_joins_with_all_that_is_visible() {
+    fn joining_replica_must_have_all_visible_records() {
         let joins = |end, watermark, shown| {
             let isr = changed(3, &[(1, 20), (2, 10), (3, end)], watermark);
             then(&[(0, shows(3, shown)), (0, isr)])
         };
         joins(5, 5, 5).unwrap();
-        assert!(joins(4, 5, 5).unwrap_err().contains("n3 in, whose log ends at 4"));
+        assert!(
+            joins(4, 5, 5).unwrap_err().contains("n3 to the ISR with a known log end of only 4")
+        );
         let text = joins(8, 6, 6).unwrap_err();
-        assert!(text.ends_with("n3 in, whose log is durable before 5; 6 was shown"), "{text}");
-        assert!(joins(5, 5, 7).is_err(), "an earlier leader had shown more than this one knows");
+        assert!(
+            text.ends_with(
+                "n3 to the ISR although it is durable only before offset 5; the high watermark had \
+             reached 6"
+            ),
+            "{text}"
+        );
+        assert!(
+            joins(5, 5, 7).is_err(),
+            "an earlier leader exposed a higher watermark than this one knows"
+        );
     }
 
     #[test]
-    fn who_leads_is_and_was_in_sync() {
+    fn leader_must_be_in_current_and_previous_isr() {
         then(&[(1, begins(4, 10, &[1, 2]))]).unwrap();
         then(&[(0, asks(3, &[1, 2, 3])), (2, begins(4, 5, &[3]))])
-            .expect("it may have been let in");
+            .expect("the controller may have accepted the proposal");
         let text = then(&[(2, begins(4, 5, &[3]))]).unwrap_err();
-        assert_eq!(text, "t-0: n3 leads and was not in sync; n1 n2 were");
-        assert!(then(&[(1, begins(4, 5, &[1]))]).unwrap_err().ends_with("n1 are"));
-        then(&[(1, begins(2, 5, &[2, 3]))]).expect("it is late, and others lead already");
+        assert_eq!(
+            text,
+            "t-0: n3 became leader but was not in the previous ISR; that ISR was n1 n2"
+        );
+        assert!(then(&[(1, begins(4, 5, &[1]))]).unwrap_err().ends_with("the ISR is n1"));
+        then(&[(1, begins(2, 5, &[2, 3]))]).expect("a later epoch has already started");
     }
 
     #[test]
-    fn an_unclean_leader_is_found_unless_it_may_be() {
+    fn unclean_leader_is_a_violation_unless_allowed() {
         let judge = |unclean| {
             let mut check = IsrRules { unclean, ..IsrRules::default() };
             check.judge(0, &begins(3, 0, &[1, 2]), |_| false).unwrap();
@@ -323,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_whose_disk_was_harmed_is_not_asked() {
+    fn replica_with_corrupted_disk_is_ignored() {
         let mut check = IsrRules::default();
         let facts = [(0, begins(3, 0, &[1, 2])), (0, synced(20)), (0, acked(3, 9, -1))];
         for (host, event) in facts {

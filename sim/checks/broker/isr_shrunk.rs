@@ -1,8 +1,8 @@
-//! Should be seen now and then: a leader counts with fewer in-sync replicas than it did.
-//! A sweep without that has not tested that a partition goes on without a replica that lags or is gone.
+//! A `sometimes` check: a leader's ISR shrank. A sweep in which this never happens has not tested
+//! that a partition keeps working without a lagging or dead replica.
 //!
-//! What a new leader begins with is no change, and what follows the blackout does not count. Who may join
-//! or leave is the business of `isr_rules`.
+//! A new leader's initial ISR is not a change, and events after the final fault are ignored.
+//! `isr_rules` checks which replicas may join or leave.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -16,17 +16,15 @@ use crate::common::counter::seen;
 use crate::common::word::sometimes;
 
 pub const WORD: CheckWord =
-    sometimes("a leader went on without a replica that had been in sync", |a| {
-        seen::<BrokerEvent>(a, sees())
-    });
+    sometimes("a leader removed a replica from the ISR", |a| seen::<BrokerEvent>(a, sees()));
 
 fn sees() -> impl FnMut(&Fact<'_>) -> bool {
     changes(Ordering::Less)
 }
 
-/// A leader goes on with fewer, or with more, than it counted with.
+/// Returns a predicate that matches when a leader's ISR shrinks (`Less`) or grows (`Greater`).
 pub fn changes(how: Ordering) -> impl FnMut(&Fact<'_>) -> bool {
-    // By partition and leader.
+    // The ISR size, by partition and leader.
     let mut counted = Places::<BTreeMap<usize, usize>>::default();
     move |fact| match fact.get() {
         Some(BrokerEvent::LeaderBegins { place, isr, .. }) => {
@@ -50,7 +48,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn what_a_leader_begins_with_is_no_change() {
+    fn initial_isr_is_not_a_change() {
         let two = begins(1, 0, &[1, 2]);
         let three = begins(2, 0, &[1, 2, 3]);
         let one = changed(2, &[(1, 0)], 0);

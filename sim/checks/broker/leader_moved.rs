@@ -1,8 +1,8 @@
-//! Should be seen now and then: another broker leads a partition than the one before. A sweep without that
-//! has tested no election of a partition's leader after the first.
+//! A `sometimes` check: a partition's leadership moved to another broker. A sweep in which this
+//! never happens has tested no partition leader election after the first.
 //!
-//! The first leader is no change, nor is the same broker in a new epoch; what follows the blackout does not
-//! count.
+//! Neither the first leader nor the same broker in a new epoch counts as a move. Events after the
+//! final fault are ignored.
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
@@ -12,8 +12,9 @@ use crate::broker::partition::{Places, at};
 use crate::common::counter::seen;
 use crate::common::word::sometimes;
 
-pub const WORD: CheckWord =
-    sometimes("another broker began to lead a partition", |a| seen::<BrokerEvent>(a, sees()));
+pub const WORD: CheckWord = sometimes("a partition's leadership moved to another broker", |a| {
+    seen::<BrokerEvent>(a, sees())
+});
 
 fn sees() -> impl FnMut(&Fact<'_>) -> bool {
     let mut leaders = Places::<Option<usize>>::default();
@@ -30,7 +31,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn only_another_broker_is_a_change() {
+    fn only_a_different_broker_counts_as_a_move() {
         let epochs = [begins(1, 0, &[1]), begins(2, 0, &[1]), begins(3, 0, &[2])];
         let [first, again, other] = &epochs;
         assert_eq!(count(sees(), &[(0, first), (0, again)]), 0);

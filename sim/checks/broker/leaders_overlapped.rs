@@ -1,10 +1,10 @@
-//! Should be seen now and then: two brokers lead a partition at once, as far as each of them knows. A sweep
-//! without that has not met a leader that was replaced and does not know it yet, which is what epochs are
-//! there for.
+//! A `sometimes` check: two brokers both considered themselves leader of a partition. A sweep in
+//! which this never happens has not tested a deposed leader that is unaware of its successor, which
+//! is the case that leader epochs exist for.
 //!
-//! Each beginning of a leader counts while another one, whose process lives, has not ended; what follows
-//! the blackout does not count. That the older one does no harm is the business of `no_ack_after_epoch_end`
-//! and its neighbours.
+//! It counts each time a broker becomes leader while another running broker has not stepped down.
+//! Events after the final fault are ignored. `no_ack_after_epoch_end` and related checks verify
+//! that the deposed leader does no damage.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +18,12 @@ use crate::common::node::death;
 use crate::common::word::sometimes;
 
 pub const WORD: CheckWord =
-    sometimes("two brokers led a partition at once, as far as each knew", |a| {
+    sometimes("two brokers considered themselves leader of a partition at the same time", |a| {
         seen::<BrokerEvent>(a, sees())
     });
 
 fn sees() -> impl FnMut(&Fact<'_>) -> bool {
-    // Who leads, and in which epoch.
+    // The epoch of each current leader, by partition and host.
     let mut places = Places::<BTreeMap<usize, i32>>::default();
     move |fact| {
         if death(fact).is_some() {
@@ -58,7 +58,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn a_leader_that_has_not_ended_overlaps() {
+    fn leader_overlaps_until_it_steps_down_or_dies() {
         let one = begins(1, 0, &[1]);
         let two = begins(2, 0, &[2]);
         let ends = BrokerEvent::LeaderEnds { place: place(), epoch: 1 };
@@ -66,6 +66,6 @@ mod tests {
         assert_eq!(count(sees(), &[(0, &one), (1, &two), (0, &ends)]), 1);
         assert_eq!(count(sees(), &[(0, &one), (0, &ends), (1, &two)]), 0);
         assert_eq!(count(sees(), &[(0, &one), (0, &dies), (1, &two)]), 0);
-        assert_eq!(count(sees(), &[(0, &one), (0, &two)]), 0, "its own next epoch");
+        assert_eq!(count(sees(), &[(0, &one), (0, &two)]), 0, "the same broker in a new epoch");
     }
 }

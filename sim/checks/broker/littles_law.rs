@@ -1,13 +1,13 @@
-//! Little's law: the records that are on their way, on average, are the rate at which they come
-//! through times the time that they take. The left side is the integral of what clients have on its
-//! way, over the load; the right side is made of what became of it, and of the clients' clocks. They
-//! agree within 5 %.
+//! Little's law: the mean number of records in flight equals their completion rate times their mean
+//! latency, within 5%. The left side is the integral of the in-flight records over the load phase.
+//! The right side is computed from the records' outcomes and the clients' clocks.
 //!
-//! It is a law of arithmetic, and both sides are kept from the same beginnings and ends of batches.
-//! So what it judges of a row is that every record that was begun has come to an end in the figures,
-//! and that the load was long enough for what was on its way at its end not to matter; not where a
-//! latency begins. Scenarios under faults do not name it: there, records wait for longer than the
-//! load lasts. A run in which no record completed is vacuous. Source: Little 1961.
+//! The law is an arithmetic identity, and both sides use the same batch start and end times. So for
+//! a row of results it verifies that every started record is accounted for as completed, and that
+//! the load phase was long enough for the records still in flight at its end to be negligible. It
+//! does not verify where latencies are measured from. Scenarios with faults do not use it, because
+//! their records can wait longer than the load phase lasts. A run in which no record completed is
+//! vacuous. Source: Little 1961.
 
 use broker::event::RecordEvent;
 use seed::Time;
@@ -19,11 +19,11 @@ use seed::registry::CheckWord;
 use crate::broker::flow::Flow;
 use crate::common::word::{always, plain};
 
-/// How far the two sides may be apart, in thousandths of the left.
+/// The allowed difference between the two sides, in thousandths of the left side.
 const APART: u64 = 50;
 
 pub const WORD: CheckWord = always(
-    "the records on their way are their rate times their latency, within 5 %",
+    "the mean number of records in flight equals their rate times their latency, within 5%",
     plain::<LittlesLaw>,
 );
 
@@ -40,7 +40,7 @@ impl LittlesLaw {
         }
         let show = |n: u64| format!("{}.{:03}", n / 1000, n % 1000);
         Err(format!(
-            "{} records were on their way on average, and rate times latency is {}",
+            "{} records were in flight on average, but rate times latency is {}",
             show(there),
             show(through)
         ))
@@ -77,21 +77,21 @@ mod tests {
     use crate::broker::flow::tests::flow;
 
     #[test]
-    fn a_steady_load_obeys_it() {
+    fn steady_load_satisfies_the_law() {
         let steady: Vec<_> = (0..100).map(|i| (1, 10, [i * 10, i * 10 + 2, i * 10 + 8])).collect();
         LittlesLaw(flow(&steady, 1000)).judge(0).unwrap();
-        LittlesLaw(flow(&[], 1000)).judge(0).expect("nothing came through");
+        LittlesLaw(flow(&[], 1000)).judge(0).expect("no record completed");
     }
 
     #[test]
-    fn what_was_never_answered_breaks_it() {
+    fn unanswered_batch_violates_the_law() {
         let mut facts: Vec<_> =
             (0..100).map(|i| (1, 10, [i * 10, i * 10 + 2, i * 10 + 8])).collect();
         facts.push((2, 1, [200, 200, 5000]));
         let text = LittlesLaw(flow(&facts, 1000)).judge(0).unwrap_err();
         assert_eq!(
             text,
-            "8.800 records were on their way on average, and rate times latency is 8.000"
+            "8.800 records were in flight on average, but rate times latency is 8.000"
         );
     }
 }

@@ -1,8 +1,8 @@
-//! Should be seen now and then: a replica cut off the end of its log what its leader does not have. A
-//! sweep without that has not tested that logs which parted come together again.
+//! A `sometimes` check: a replica truncated records that its leader does not have. A sweep in which
+//! this never happens has not tested that diverged logs are reconciled.
 //!
-//! Each cut counts, and what follows the blackout does not. That nothing visible is cut is the business of
-//! `replicas_equal_below_high_watermark`.
+//! Every truncation before the final fault counts. `replicas_equal_below_high_watermark` checks
+//! that no visible record is truncated.
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
@@ -12,7 +12,7 @@ use crate::common::counter::seen;
 use crate::common::word::sometimes;
 
 pub const WORD: CheckWord =
-    sometimes("a replica cut from its log what its leader does not have", |a| {
+    sometimes("a replica truncated records that its leader does not have", |a| {
         seen::<BrokerEvent>(a, sees)
     });
 
@@ -27,7 +27,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn a_cut_counts_and_a_lost_tail_does_not() {
+    fn truncation_counts_but_lost_tail_does_not() {
         let cut = cut(4, 2);
         let opened = opened(4);
         assert_eq!(count(sees, &[(0, &opened)]), 0);

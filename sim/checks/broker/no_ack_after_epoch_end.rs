@@ -1,12 +1,13 @@
-//! Who leads no more acknowledges nothing. A produce request with acks=1 or acks=all is answered with
-//! success only by a broker that, as far as it knows, leads the partition in the epoch it answers in: it
-//! has begun that epoch in this boot, and has not ended it. And what is acknowledged with acks=all in an
-//! epoch lies within the log with which any later leader begins, whichever of the two comes first.
+//! A former leader acknowledges nothing. A broker acknowledges an acks=1 or acks=all produce
+//! request only in an epoch in which it considers itself leader: it started that epoch in this boot
+//! and has not stepped down. Also, records acknowledged with acks=all are within the initial log of
+//! every later leader, whether the acknowledgement or the election comes first.
 //!
-//! A leader that does not know yet that another leads may answer acks=all at that time: the others had
-//! fetched those records before they learnt of the new epoch, so the new leader has them. It may also
-//! answer acks=1, and lose that. After a leader that may have lost what was committed only later epochs
-//! count. Left out: acks=0, which nobody answers. Source: Kafka's NOT_LEADER_OR_FOLLOWER, KIP-101.
+//! A deposed leader that is unaware of its successor may still acknowledge acks=all requests: the
+//! followers fetched those records before they learnt of the new epoch, so the new leader has them.
+//! It may also acknowledge acks=1 requests and lose their records. After a leader that may have
+//! lost committed records, only later epochs are checked. Not checked: acks=0, which gets no
+//! response. Source: Kafka's NOT_LEADER_OR_FOLLOWER, KIP-101.
 
 use std::collections::BTreeMap;
 
@@ -19,19 +20,20 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "only who leads acknowledges records, and what acks=all acknowledged every later leader begins \
-     with",
+    "only a leader acknowledges records, and every later leader starts with all records that \
+     were acknowledged with acks=all",
     plain::<NoAckAfterEpochEnd>,
 );
 
 #[derive(Default)]
 struct Epochs {
     since: Since,
-    /// Who leads as far as it knows: its boot and epoch.
+    /// The boot and epoch of each host that considers itself leader.
     leads: BTreeMap<usize, (u32, i32)>,
-    /// The end of its leader's log at the beginning of each epoch, and the leader.
+    /// For each epoch, the leader's log end offset when it started, and the leader's host.
     begun: BTreeMap<i32, (i64, usize)>,
-    /// The last offset that acks=all acknowledged in each epoch, and by whom.
+    /// For each epoch, the last offset acknowledged with acks=all, and the host that acknowledged
+    /// it.
     acked: BTreeMap<i32, (i64, usize)>,
 }
 
@@ -48,8 +50,8 @@ impl Epochs {
             if *last >= end {
                 let who = node(*who);
                 return Err(format!(
-                    "begins epoch {epoch} with a log that ends at {end}; {who} acknowledged {last} in \
-                     epoch {old}"
+                    "begins epoch {epoch} with a log that ends at {end}; {who} acknowledged \
+                     offset {last} in epoch {old}"
                 ));
             }
         }
@@ -64,7 +66,9 @@ impl Epochs {
         acks: i16,
     ) -> Result<(), String> {
         if self.leads.get(&host) != Some(&(boot, epoch)) {
-            return Err(format!("acknowledges {last} in epoch {epoch}, in which it does not lead"));
+            return Err(format!(
+                "acknowledged offset {last} in epoch {epoch}, in which it is not the leader"
+            ));
         }
         if acks >= 0 || !self.since.counts(epoch) {
             return Ok(());
@@ -75,8 +79,8 @@ impl Epochs {
             if last >= *end {
                 let who = node(*who);
                 return Err(format!(
-                    "acknowledges {last} in epoch {epoch}; {who} began epoch {new} with a log that ends at \
-                     {end}"
+                    "acknowledged offset {last} in epoch {epoch}, but a later leader lacks it; \
+                     {who} began epoch {new} with a log that ends at {end}"
                 ));
             }
         }
@@ -139,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leads_acknowledges() {
+    fn leader_may_acknowledge() {
         let facts = [
             (0, 1, begins(1, 0, &[1, 2])),
             (0, 1, acked(1, 4, -1)),
@@ -155,9 +159,9 @@ mod tests {
     }
 
     #[test]
-    fn who_leads_no_more_does_not() {
+    fn former_leader_must_not_acknowledge() {
         let ended = [(0, 1, begins(1, 0, &[1])), (0, 1, ends(1)), (0, 1, acked(1, 4, 1))];
-        let text = "t-0: n1 acknowledges 4 in epoch 1, in which it does not lead";
+        let text = "t-0: n1 acknowledged offset 4 in epoch 1, in which it is not the leader";
         assert_eq!(judge(&ended).unwrap_err(), text);
         let restarted = [(0, 1, begins(1, 0, &[1])), (0, 2, acked(1, 4, 1))];
         assert!(judge(&restarted).is_err());
@@ -167,23 +171,24 @@ mod tests {
     }
 
     #[test]
-    fn a_later_leader_begins_with_all_of_it() {
+    fn later_leader_must_start_with_all_acked_records() {
         let before =
             [(0, 1, begins(1, 0, &[1])), (0, 1, acked(1, 4, -1)), (1, 1, begins(3, 4, &[2]))];
         assert_eq!(
             judge(&before).unwrap_err(),
-            "t-0: n2 begins epoch 3 with a log that ends at 4; n1 acknowledged 4 in epoch 1"
+            "t-0: n2 begins epoch 3 with a log that ends at 4; n1 acknowledged offset 4 in epoch 1"
         );
         let after =
             [(0, 1, begins(1, 0, &[1])), (1, 1, begins(3, 4, &[2])), (0, 1, acked(1, 4, -1))];
         assert_eq!(
             judge(&after).unwrap_err(),
-            "t-0: n1 acknowledges 4 in epoch 1; n2 began epoch 3 with a log that ends at 4"
+            "t-0: n1 acknowledged offset 4 in epoch 1, but a later leader lacks it; n2 began \
+             epoch 3 with a log that ends at 4"
         );
     }
 
     #[test]
-    fn after_a_leader_that_lost_something_only_later_epochs_count() {
+    fn epochs_before_history_reset_are_ignored() {
         let mut epochs = Epochs::default();
         epochs.begins(0, 1, 1, 0).unwrap();
         epochs.acks((0, 1), 1, 4, -1).unwrap();

@@ -1,10 +1,11 @@
-//! A consumer group skips no record: before it commits an offset, its members have done with every record
-//! before that, from the first one on that any of them read. So a record whose reader died is read by the
-//! next.
+//! A consumer group skips no record. Before it commits an offset, its members have processed every
+//! earlier record, starting from the first that any of them read. So if a member dies before
+//! processing a record, the next owner reads it.
 //!
-//! That holds for members that commit what they have done with, and not before. A group that begins at the
-//! end, or whose beginning was removed from the log, counts from where it began, and in a topic that was
-//! deleted and comes back it begins anew. Left out: records that nobody has committed yet.
+//! This holds for members that commit records only after processing them. A group that starts at
+//! the log end, or whose first records were deleted from the log, is checked from where it started.
+//! The check starts over if a topic is deleted and recreated. Not checked: records that have not
+//! been committed yet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use crate::broker::readers::Done;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "a consumer group has done with every record before it commits an offset behind it",
+    "a consumer group processes every record before it commits an offset past it",
     plain::<NoneSkipped>,
 );
 
@@ -31,7 +32,7 @@ struct NoneSkipped {
 }
 
 impl NoneSkipped {
-    /// Nobody can do anything with what lies before `start` any more.
+    /// Marks the records before `start` as processed, because they were deleted and cannot be read.
     fn deleted(&mut self, place: &Place, start: i64) {
         for (_, done) in self.done.iter_mut().filter(|((_, of), _)| of == place) {
             if let Some(gap) = done.gap(start) {
@@ -50,7 +51,8 @@ impl NoneSkipped {
                 let done = self.done.get(&(group.clone(), place.clone()));
                 if let Some(gap) = done.and_then(|done| done.gap(*offset)) {
                     return Err(format!(
-                        "{group} commits {offset} of {place}, and nobody has done with {gap}"
+                        "group {group} committed offset {offset} of {place}, but no member has \
+                         processed offset {gap}"
                     ));
                 }
             }
@@ -77,7 +79,7 @@ impl Check for NoneSkipped {
     }
 
     fn evidence(&self, _: &View<'_>) -> Evidence {
-        // Brokers promise this also in scenarios without a group.
+        // The broker node enables this check even in scenarios without a consumer group.
         match self.consumed {
             0 => Evidence::default(),
             consumed => Evidence::default().count(consumed, "records consumed by groups"),
@@ -90,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_has_done_with_is_not_committed() {
+    fn unprocessed_record_must_not_be_committed() {
         let place: Place = Place::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = NoneSkipped::default();
@@ -111,11 +113,14 @@ mod tests {
         check.judge(&commits(20)).unwrap();
         check.judge(&done(25, 30)).unwrap();
         let skipped = check.judge(&commits(30)).unwrap_err();
-        assert_eq!(skipped, "g commits 30 of t-0, and nobody has done with 20");
+        assert_eq!(
+            skipped,
+            "group g committed offset 30 of t-0, but no member has processed offset 20"
+        );
         check.judge(&done(15, 25)).unwrap();
         check.judge(&commits(30)).unwrap();
         check.deleted(&place, 35);
-        check.judge(&commits(35)).expect("nobody could");
+        check.judge(&commits(35)).expect("the skipped records were deleted");
         assert!(check.judge(&commits(36)).is_err());
     }
 }

@@ -1,13 +1,15 @@
-//! An offset of a partition is given to one record, and none is left out. Each log grows at its end and
-//! nowhere else; within an epoch a leader gives an offset once, whatever became of its log in between; what
-//! clients were told of records that every in-sync replica has, and what consumers read, is one record for
-//! an offset, whoever reads, whenever; and who reads a partition back from its beginning to its end finds a
-//! record at each offset.
+//! Each offset of a partition is assigned to exactly one record, and no offset is skipped:
+//! - A log grows only at its end.
+//! - Within an epoch a leader assigns each offset once, even if it loses part of its log in
+//!   between.
+//! - All acks=all acknowledgements and all consumer reads agree on the record at each offset.
+//! - A client that reads a partition back from start to end finds a record at every offset.
 //!
-//! What clients were told with acks=1 does not count: such a record may be lost and its offset given again.
-//! After a leader that may have lost what was committed (unclean, or with a harmed disk) only logs and the
-//! reading back are judged: consumers may have read what is there no more. A log of which the beginning was
-//! deleted may go on at a later offset than its end. Source: Jepsen's Kafka checker (inconsistent offsets).
+//! Acknowledgements with acks=1 are ignored, because such a record may be lost and its offset
+//! reused. After a leader that may have lost committed records (unclean, or with a corrupted disk),
+//! only the logs and the read-back are checked, because consumers may have read records that no
+//! longer exist. A log whose start was deleted may continue at an offset beyond its end. Source:
+//! Jepsen's Kafka checker (inconsistent offsets).
 
 use std::collections::BTreeMap;
 
@@ -22,7 +24,7 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "each offset of a partition is given to one record, and none is left out",
+    "each offset of a partition is assigned to exactly one record, and no offset is skipped",
     plain::<OffsetsUniqueAndGapless>,
 );
 
@@ -31,18 +33,18 @@ struct OffsetsUniqueAndGapless {
     places: Places<Offsets>,
 }
 
-/// What is known of a partition's offsets.
+/// The observed offsets of one partition.
 #[derive(Default)]
 struct Offsets {
-    /// The end of each replica's log.
+    /// The log end offset of each replica, by host.
     ends: BTreeMap<usize, i64>,
-    /// The first offset that no leader has given yet, by epoch.
+    /// The next offset to be assigned, by epoch.
     given: BTreeMap<i32, i64>,
-    /// The record at each offset that is committed; the tag is the client.
+    /// Maps each committed offset to its record number. The tag is the producing client.
     records: Runs<u64>,
-    /// Offsets that are being read back, by reader.
+    /// The offsets read back so far, by the reader's host.
     back: BTreeMap<usize, Numbers>,
-    /// A leader may have lost what was committed.
+    /// Whether a leader may have lost committed records.
     anew: bool,
 }
 
@@ -68,7 +70,9 @@ impl Offsets {
                 }
                 let given = self.given.entry(*epoch).or_insert(*first);
                 if *first < *given {
-                    return Err(format!("gives {first}..={last} again in epoch {epoch}"));
+                    return Err(format!(
+                        "assigned offsets {first}..={last} a second time in epoch {epoch}"
+                    ));
                 }
                 *given = last + 1;
             }
@@ -77,7 +81,8 @@ impl Offsets {
         Ok(())
     }
 
-    /// So many records are at consecutive offsets.
+    /// Records that `count` records of `client`, numbered from `first`, are at consecutive offsets
+    /// from `offset`.
     fn are_at(&mut self, client: u64, first: u64, count: u64, offset: i64) -> Result<(), String> {
         let Ok(offset) = u64::try_from(offset) else { return Ok(()) };
         if self.anew {
@@ -89,7 +94,7 @@ impl Offsets {
             let at = clash.number;
             let was = show(clash.was);
             let is = show(clash.is);
-            format!("offset {at} is that of {is}; it was that of {was}")
+            format!("offset {at} holds {is}; it previously held {was}")
         })
     }
 
@@ -118,7 +123,7 @@ impl Offsets {
     }
 }
 
-/// The partition of a client's fact.
+/// Returns the partition that a client event refers to.
 pub(crate) fn place_of(event: &RecordEvent) -> &Place {
     match event {
         RecordEvent::Sent { place, .. }
@@ -193,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_grow_at_their_ends() {
+    fn log_grows_only_at_its_end() {
         let facts: [&dyn Event; 5] = [
             &opened(10),
             &appended(1, 10, 14, 7),
@@ -208,15 +213,18 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_begins_anew_goes_on_there() {
+    fn log_continues_at_start_offset_beyond_its_end() {
         let facts =
             |start| judge(&[(0, &opened(10)), (0, &starts(start)), (0, &appended(1, 20, 24, 7))]);
         facts(20).unwrap();
-        assert!(facts(10).is_err() && facts(5).is_err(), "what follows is not to be left out");
+        assert!(
+            facts(10).is_err() && facts(5).is_err(),
+            "offsets after the log start must not be skipped"
+        );
     }
 
     #[test]
-    fn an_epoch_gives_an_offset_once() {
+    fn offset_is_assigned_once_per_epoch() {
         let facts = |epoch| {
             judge(&[
                 (0, &opened(0)),
@@ -225,35 +233,42 @@ mod tests {
                 (0, &appended(epoch, 2, 3, 8)),
             ])
         };
-        facts(2).expect("the tail was lost, and the epoch is another");
-        assert_eq!(facts(1).unwrap_err(), "t-0: n1 gives 2..=3 again in epoch 1");
+        facts(2).expect("the tail was lost, and the epoch is new");
+        assert_eq!(
+            facts(1).unwrap_err(),
+            "t-0: n1 assigned offsets 2..=3 a second time in epoch 1"
+        );
     }
 
     #[test]
-    fn an_offset_is_that_of_one_record() {
+    fn offset_holds_only_one_record() {
         judge(&[(5, &told(5, 0, 3, 10, -1)), (6, &read(5, 0, 3, 10, false))]).unwrap();
         judge(&[(5, &told(5, 0, 3, 10, 1)), (6, &read(5, 9, 1, 10, false))]).expect("acks=1");
-        judge(&[(5, &told(5, 0, 3, -1, -1)), (6, &read(5, 1, 1, 10, false))]).expect("not told");
+        judge(&[(5, &told(5, 0, 3, -1, -1)), (6, &read(5, 1, 1, 10, false))])
+            .expect("the acknowledgement had no offset");
         let two = judge(&[(5, &told(5, 0, 3, 10, -1)), (6, &read(7, 4, 2, 12, false))]);
         assert_eq!(
             two.unwrap_err(),
-            "t-0: offset 12 is that of record 4 of client 7; it was that of record 2 of client 5"
+            "t-0: offset 12 holds record 4 of client 7; it previously held record 2 of client 5"
         );
         assert!(judge(&[(6, &read(5, 0, 1, 3, false)), (8, &read(5, 1, 1, 3, false))]).is_err());
     }
 
     #[test]
-    fn what_is_read_back_has_no_hole() {
+    fn read_back_must_have_no_gap() {
         judge(&[(6, &read(5, 7, 2, 0, true)), (6, &read(4, 0, 3, 2, true)), (6, &all(5))]).unwrap();
         let hole =
             judge(&[(6, &read(5, 7, 2, 0, true)), (6, &read(4, 1, 2, 3, true)), (6, &all(5))]);
         assert_eq!(hole.unwrap_err(), "t-0: offset 2 of 0..5 has no record");
-        assert!(judge(&[(6, &read(5, 7, 2, 0, true)), (7, &all(2))]).is_err(), "another read it");
-        judge(&[(6, &all(0))]).expect("nothing is all there is");
+        assert!(
+            judge(&[(6, &read(5, 7, 2, 0, true)), (7, &all(2))]).is_err(),
+            "a different host read the records"
+        );
+        judge(&[(6, &all(0))]).expect("the partition is empty");
     }
 
     #[test]
-    fn a_leader_that_lost_something_excuses_what_consumers_had_read() {
+    fn offsets_may_be_reused_after_history_reset() {
         let mut offsets = Offsets::default();
         offsets.client_says(6, &read(5, 0, 1, 3, false)).unwrap();
         offsets.anew = true;

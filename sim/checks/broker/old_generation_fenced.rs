@@ -1,8 +1,9 @@
-//! A member of an old generation commits nothing. Once anybody has been told of a later generation, a commit
-//! that is sent after that with an older one must be refused: its partitions are somebody else's, who would
-//! be set back.
+//! Members of an old generation are fenced. Once any member has joined a later generation, a commit
+//! sent afterwards with an older generation must be rejected. Its partitions may have a new owner,
+//! whose progress it would undo.
 //!
-//! What was sent before is on its way and may go either way. Left out: commits of who is in no group.
+//! A commit sent earlier is still in flight, and may be accepted or rejected. Not checked: commits
+//! from consumers that are not in a group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,14 +16,16 @@ use seed::registry::CheckWord;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "a commit that a consumer sends after its group has begun a later generation is refused",
+    "an offset commit is rejected if the consumer sent it after its group had started a later \
+     generation",
     plain::<Fenced>,
 );
 
 #[derive(Default)]
 struct Fenced {
     newest: BTreeMap<Arc<str>, i32>,
-    /// By client and partition: the newest generation when the commit was sent.
+    /// The group's newest generation at the time each pending commit was sent, by client and
+    /// partition.
     sent: BTreeMap<(usize, Place), i32>,
 }
 
@@ -41,8 +44,9 @@ impl Fenced {
                 let newest = self.sent.remove(&(host, place.clone())).unwrap_or(0);
                 if newest > *generation {
                     return Err(format!(
-                        "a member of generation {generation} of {group} has committed {offset} of {place}, \
-                         though generation {newest} had begun before it asked"
+                        "a member of generation {generation} of group {group} committed offset \
+                         {offset} of {place}, although generation {newest} had begun before it \
+                         sent the commit"
                     ));
                 }
             }
@@ -66,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_sent_in_time_may_be_taken_and_nothing_after_that() {
+    fn old_commit_is_accepted_only_if_sent_before_new_generation() {
         let place: Place = Place::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = Fenced::default();
@@ -91,7 +95,7 @@ mod tests {
         check.judge(7, &joined(1)).unwrap();
         check.judge(7, &sent).unwrap();
         check.judge(8, &joined(2)).unwrap();
-        check.judge(7, &taken).expect("it was on its way");
+        check.judge(7, &taken).expect("the commit was already in flight");
         check.judge(7, &sent).unwrap();
         assert!(check.judge(7, &taken).unwrap_err().contains("generation 2 had begun"));
     }

@@ -1,9 +1,9 @@
-//! In a generation of a consumer group a partition has one owner: no two members are told to read it. What
-//! members say they were given is what counts, so a coordinator that mixes up their parts is caught, and so
-//! is one that gives a generation's number twice.
+//! Within a generation of a consumer group, no partition is assigned to two members. The check uses
+//! the assignments that members report, so it catches a coordinator that mixes up assignments or
+//! reuses a generation number.
 //!
-//! A member of an older generation may go on reading until it hears of the next; that is no fault. Left out:
-//! whether every partition has an owner (`group_settles`).
+//! A member of an older generation may keep reading until it learns of the next one; that is not a
+//! violation. `group_settles` checks that every partition has an owner.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use seed::registry::CheckWord;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "no two members of a consumer group's generation are given the same partition",
+    "no partition is assigned to two members in the same generation of a consumer group",
     plain::<OneOwner>,
 );
 
 #[derive(Default)]
 struct OneOwner {
-    /// By group and generation.
+    /// The owner of each partition, by group and generation.
     owners: BTreeMap<(Arc<str>, i32), BTreeMap<Place, Arc<str>>>,
 }
 
@@ -36,11 +36,12 @@ impl OneOwner {
             let owner = owners.entry(place.clone()).or_insert_with(|| member.clone());
             if owner != member {
                 return Err(format!(
-                    "{member} is given {place} in generation {generation} of {group}, and {owner} has it"
+                    "member {member} was assigned {place} in generation {generation} of group \
+                     {group}, but {owner} already owns it"
                 ));
             }
         }
-        // Nobody is given anything in a generation that is long over.
+        // Forget generations that are too old to get further assignments.
         self.owners.retain(|(of, number), _| of != group || number + 8 > *generation);
         Ok(())
     }
@@ -60,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_changes_hands_between_generations_only() {
+    fn partition_changes_owner_only_between_generations() {
         let mut check = OneOwner::default();
         let mut given = |generation, member: &str, partition| {
             let places = vec![Place::new("t", partition)];
@@ -73,11 +74,11 @@ mod tests {
         };
         given(1, "a", 0).unwrap();
         given(1, "b", 1).unwrap();
-        given(1, "a", 0).expect("it asked twice");
+        given(1, "a", 0).expect("the same member may fetch its assignment twice");
         given(2, "b", 0).unwrap();
         assert_eq!(
             given(2, "a", 0).unwrap_err(),
-            "a is given t-0 in generation 2 of g, and b has it"
+            "member a was assigned t-0 in generation 2 of group g, but b already owns it"
         );
     }
 }

@@ -1,12 +1,14 @@
-//! What the checks of partitions share. A broker's number is that of its host, counted from 1, so texts
-//! name brokers as they name nodes.
+//! Helpers shared by the partition checks. A broker's id is its host index plus 1, so violation
+//! texts name brokers and nodes the same way.
 //!
-//! Some losses are nobody's fault, and then a partition's history counts from a later epoch only: an
-//! unclean leader was elected because no replica in sync was there, a leader whose disk a fault had harmed
-//! may have had to cut from its log what it had promised, or somebody had the topic deleted. No check of this
-//! crate holds what was committed before against what such a leader has, nor against an older leader that
-//! still acts. Left out: a replica whose disk was harmed and that follows; its leader gives it back what it
-//! lost.
+//! Some data loss is not a bug, and resets a partition's history to a later epoch:
+//! - An unclean leader was elected because no in-sync replica was available.
+//! - A leader whose disk a fault had corrupted may have had to truncate acknowledged records.
+//! - A client deleted the topic.
+//!
+//! After a reset, no check in this crate compares earlier commits with the new leader's log, or
+//! with an older leader that is still active. A follower with a corrupted disk causes no reset,
+//! because it refetches the lost records from its leader.
 
 use std::collections::BTreeMap;
 
@@ -14,39 +16,39 @@ use broker::Place;
 use broker::event::BrokerEvent;
 use seed::check::{Fact, View};
 
-/// Something for each partition.
+/// A value for each partition.
 pub(crate) type Places<T> = BTreeMap<Place, T>;
 
-/// What there is for a partition; made if nothing is.
+/// Returns the value for a partition, inserting the default if there is none.
 pub(crate) fn at<'a, T: Default>(places: &'a mut Places<T>, place: &Place) -> &'a mut T {
     if !places.contains_key(place) {
         places.insert(place.clone(), T::default());
     }
-    places.get_mut(place).expect("it was made")
+    places.get_mut(place).expect("the entry was just inserted")
 }
 
-/// The host of a broker. A number that no broker has is no host.
+/// Returns the host index of a broker. An invalid broker id maps to an index that no host has.
 pub(crate) fn host_of(broker: i32) -> usize {
     usize::try_from(broker).map_or(usize::MAX, |b| b.wrapping_sub(1))
 }
 
-/// The broker on a host.
+/// Returns the id of the broker on `host`.
 pub(crate) fn broker_on(host: usize) -> i32 {
     i32::try_from(host + 1).unwrap_or(i32::MAX)
 }
 
-/// Brokers as texts name them.
+/// Formats broker ids as node names, such as `n1 n3`.
 pub(crate) fn list(brokers: &[i32]) -> String {
     brokers.iter().map(|b| format!("n{b}")).collect::<Vec<_>>().join(" ")
 }
 
-/// Whether the host may have lost what was durable.
+/// Whether the host may have lost durable data.
 pub(crate) fn harmed(view: &View<'_>, host: usize) -> bool {
     view.damaged(host) || view.forgot(host)
 }
 
-/// The epoch with which a leader begins that may lack what was committed before, or before which all was
-/// deleted, if the fact says so.
+/// Returns the partition and epoch if the event resets a partition's history: its topic is deleted,
+/// or a leader starts that may lack committed records.
 pub(crate) fn begins_anew<'a>(fact: &'a Fact<'_>, view: &View<'_>) -> Option<(&'a Place, i32)> {
     match fact.get()? {
         BrokerEvent::Deleted { place, epoch } => Some((place, *epoch)),
@@ -59,17 +61,17 @@ pub(crate) fn begins_anew<'a>(fact: &'a Fact<'_>, view: &View<'_>) -> Option<(&'
     }
 }
 
-/// The epoch from which a partition's history counts.
+/// The first epoch of a partition that is still checked. Earlier epochs precede a history reset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Since(Option<i32>);
 
 impl Since {
-    /// From that epoch on, if not from a later one already.
+    /// Raises the floor to `epoch`, unless it is already higher.
     pub(crate) fn anew(&mut self, epoch: i32) {
         self.0 = self.0.max(Some(epoch));
     }
 
-    /// Whether what is said in the epoch counts.
+    /// Whether events of `epoch` are still checked.
     pub(crate) fn counts(self, epoch: i32) -> bool {
         self.0.is_none_or(|since| epoch >= since)
     }
@@ -80,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn history_counts_from_the_latest_beginning() {
+    fn epoch_floor_never_decreases() {
         let mut since = Since::default();
         assert!(since.counts(0));
         since.anew(4);
@@ -89,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_are_counted_from_one() {
+    fn broker_ids_start_at_one() {
         assert_eq!((host_of(1), host_of(5)), (0, 4));
         assert_eq!(host_of(broker_on(3)), 3);
         assert!(host_of(0) > 1000 && host_of(-1) > 1000);

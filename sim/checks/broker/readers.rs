@@ -1,7 +1,8 @@
-//! Measures: what consumer groups do with records. Most are read once; what a member had done with and not
-//! committed when it went, the next owner reads again.
+//! Metrics of consumer groups. Most records are read once, but if a member leaves or dies with
+//! processed records uncommitted, the next owner reads them again.
 //!
-//! A run without groups has none of these. Left out: how long a record waits to be read.
+//! A run without groups has none of these metrics. Not measured: how long a record waits until it
+//! is read.
 
 use std::sync::Arc;
 
@@ -13,17 +14,18 @@ use crate::broker::partition::Places;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures consumer groups: generations; records_consumed, records_doubled, those that were done with \
-     more than once; commits_refused",
+    "measures consumer groups: generations; records_consumed; records_doubled (records processed \
+     more than once); commits_refused",
     plain::<Readers>,
 );
 
-/// Offsets that were done with, as ranges without gaps or overlaps, by their first.
+/// A set of processed offsets, stored as disjoint, non-adjacent ranges: a map from start to
+/// exclusive end.
 #[derive(Default)]
 pub(crate) struct Done(std::collections::BTreeMap<i64, i64>);
 
 impl Done {
-    /// These are done with; how many of them were before.
+    /// Adds the offsets `first..end` and returns how many of them were already in the set.
     pub(crate) fn add(&mut self, first: i64, end: i64) -> u64 {
         let mut from = first;
         let mut to = end;
@@ -42,7 +44,8 @@ impl Done {
         again
     }
 
-    /// The first offset before that one, and behind the first of all, that was not done with.
+    /// Returns the first unprocessed offset after the lowest processed one, if it is less than
+    /// `before`.
     pub(crate) fn gap(&self, before: i64) -> Option<i64> {
         let (_, until) = self.0.first_key_value()?;
         (*until < before).then_some(*until)
@@ -106,7 +109,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn ranges_count_as_their_offsets_do(ranges in prop::collection::vec((0..60i64, 1..9i64), 0..40)) {
+        fn ranges_match_a_plain_set_of_offsets(ranges in prop::collection::vec((0..60i64, 1..9i64), 0..40)) {
             let mut done = Done::default();
             let mut known = std::collections::BTreeSet::new();
             for (first, count) in ranges {

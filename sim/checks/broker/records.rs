@@ -1,10 +1,11 @@
-//! Measures: what producers of records see. A record's latency runs from when the first record of its batch
-//! was handed to the producer to the acknowledgement, retries included, by the client's clock; quantiles
-//! are exact (nearest rank) and every record counts, so a large batch weighs more than a small one. With
-//! acks=0 a record is acknowledged when it was handed to the connection.
+//! Metrics of producers. A record's latency runs from the submission of the first record of its
+//! batch to the acknowledgement, including retries, on the client's clock. Quantiles are exact
+//! (nearest rank) and weighted by record, so a large batch counts more than a small one. With
+//! acks=0, a record counts as acknowledged once it is written to the connection.
 //!
-//! A run without records has none of these. What the brokers refused or waited for is in `brokers`; batches
-//! as operations of clients are in `latency`. Left out: what consumers see, but for how many records.
+//! A run without records has none of these metrics. Broker-side rejections and waits are in
+//! `brokers`, and batches as client operations are in `latency`. For consumers, only the number of
+//! records read is measured.
 
 use broker::event::{ProducerEvent, RecordEvent};
 use seed::Time;
@@ -17,12 +18,12 @@ use crate::common::statistics::rate;
 use crate::common::word::{measured, plain};
 
 pub const WORD: CheckWord = measured(
-    "measures what producers see: records_acked, records_failed, records_unfinished; record_rate, \
-     acknowledged records per second of load; record_p50, record_p99, record_max, record_mean, \
-     latencies from the hand-over to the acknowledgement; batch_records_mean, records of a batch; \
-     in_flight_mean, records on their way; thread_idle, the share of time in which clients that wait for \
-     every answer wait for none; failed_share and failed_per_million, of records; records_read, by \
-     consumers",
+    "measures producers: records_acked, records_failed, records_unfinished; record_rate \
+     (acknowledged records per second of load); record_p50, record_p99, record_max, record_mean \
+     (latency from submission to acknowledgement); batch_records_mean (records per batch); \
+     in_flight_mean (records in flight); thread_idle (fraction of time in which synchronous \
+     clients are not waiting for a response); failed_share, failed_per_million (proportion of \
+     records that failed); records_read (by consumers)",
     plain::<Records>,
 );
 
@@ -31,11 +32,12 @@ struct Records {
     flow: Flow,
     /// Records that applications submitted during the load.
     submitted: u64,
-    /// By consumers, the reading back left out.
+    /// Records that consumers read, excluding the read-back.
     read: u64,
 }
 
-/// The smallest latency that so many per mille of the records do not exceed; they are sorted.
+/// Returns the `per_mille` quantile of the record latencies. `sorted` holds (latency, record count)
+/// pairs in ascending order.
 fn quantile(sorted: &[(Time, u64)], per_mille: u64) -> Option<Time> {
     let all: u64 = sorted.iter().map(|(_, count)| count).sum();
     let rank = host::statistics::nearest_rank(all, per_mille * 1000);
@@ -46,12 +48,13 @@ fn quantile(sorted: &[(Time, u64)], per_mille: u64) -> Option<Time> {
     })
 }
 
-/// Thousandths that one is of the other.
+/// Returns `part / total` in thousandths.
 fn thousandths(part: u128, of: u128) -> Option<u64> {
     share(part, of, 1000)
 }
 
-/// So many of `whole` that one is of the other.
+/// Returns `part / total` multiplied by `scale`, or `None` if `total` is 0 or the result is too
+/// large.
 fn share(part: u128, of: u128, whole: u128) -> Option<u64> {
     (part * whole).checked_div(of).and_then(|share| u64::try_from(share).ok())
 }
@@ -123,7 +126,7 @@ mod tests {
     use crate::broker::flow::tests::flow;
 
     #[test]
-    fn every_record_counts() {
+    fn metrics_are_weighted_by_record() {
         // 90 records took 10 ms, 10 took 50 ms, in one second.
         let flow = flow(&[(1, 90, [0, 5, 10]), (1, 10, [20, 25, 70])], 1000);
         let measures = all(&flow, 107, 0);
@@ -144,14 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn nine_tenths_are_within_the_ninth() {
+    fn quantile_uses_nearest_rank() {
         let sorted = [(10, 90), (50, 10)];
         assert_eq!([900, 901, 1].map(|p| quantile(&sorted, p)), [Some(10), Some(50), Some(10)]);
         assert_eq!(quantile(&[], 500), None);
     }
 
     #[test]
-    fn a_run_without_records_has_none_of_these() {
+    fn run_without_records_has_no_metrics() {
         assert!(all(&flow(&[], 1000), 0, 0).is_empty());
     }
 }

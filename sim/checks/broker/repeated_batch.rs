@@ -1,8 +1,9 @@
-//! Should be seen now and then: an idempotent producer's batch came again, and was acknowledged as the one
-//! that is in the log already. A sweep without that has not tested that records are there once.
+//! A `sometimes` check: an idempotent producer resent a batch, and the broker acknowledged it as a
+//! duplicate of one already in the log. A sweep in which this never happens has not tested
+//! deduplication.
 //!
-//! Each such answer counts, and what follows the blackout does not; that no record is there twice is the
-//! business of `idempotent_once`.
+//! Every such acknowledgement before the final fault counts. `idempotent_once` checks that no
+//! record is duplicated.
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
@@ -12,7 +13,7 @@ use crate::common::counter::seen;
 use crate::common::word::sometimes;
 
 pub const WORD: CheckWord =
-    sometimes("a batch came again and was acknowledged without being written again", |a| {
+    sometimes("a resent batch was acknowledged without being written a second time", |a| {
         seen::<BrokerEvent>(a, sees)
     });
 
@@ -27,7 +28,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn a_repetition_counts_and_the_first_time_does_not() {
+    fn only_duplicate_acks_count() {
         let place = place();
         let epoch = 1;
         let first = 4;

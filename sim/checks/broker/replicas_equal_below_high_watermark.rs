@@ -1,16 +1,16 @@
-//! Below the high watermark all replicas of a partition hold the same batches, in the same epochs, byte for
-//! byte as far as checksums tell: whoever comes to show records up to a watermark, leading or following, has
-//! what the first that came there had. And what was shown in an epoch no replica that holds it cuts off its
-//! log in that epoch or a later one: replicas cut what the leader's log contradicts, and no later leader's
-//! log contradicts that.
+//! Below the high watermark, all replicas of a partition hold the same batches with the same epochs
+//! and checksums. Any leader or follower that reaches a high watermark has the same log below it as
+//! the first replica that reached it. Also, a replica never truncates records that were exposed in
+//! the current or an earlier epoch: replicas truncate only where they diverge from the leader, and
+//! no later leader diverges from exposed records.
 //!
-//! Each log is a chain in which every batch is hashed with all before it, so one comparison says whether two
-//! logs are equal up to an offset; where they part is looked for only once they do. What counts is what
-//! brokers say that they appended and cut; what a disk made of it, readers find. After a leader that may
-//! have lost what was committed the chain begins anew with the next watermark. A log that begins anew behind
-//! what its leader has deleted is taken to have had that. Left out: tails that a power loss took, for they
-//! were not promised. Source: the log matching of KIP-101 and KIP-279, and the lost records of cutting to
-//! the watermark that they describe.
+//! Each log is modelled as a hash chain, so one comparison shows whether two logs are equal up to
+//! an offset. The point of divergence is searched for only after a mismatch. The check uses the
+//! appends and truncations that brokers report; readers detect corruption on disk. After a leader
+//! that may have lost committed records, the chain starts over at the next high watermark. A log
+//! that restarts at its leader's log start offset is assumed to have had the deleted records. Not
+//! checked: tails lost in a power loss, which were never guaranteed. Source: log matching in
+//! KIP-101 and KIP-279, and the data loss that they describe for truncation to the high watermark.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use crate::common::node::node;
 use crate::common::word::{always, plain};
 
 pub const WORD: CheckWord = always(
-    "below the high watermark all replicas hold the same batches, and none cuts them off",
+    "below the high watermark all replicas hold the same batches, and no replica truncates them",
     plain::<ReplicasEqualBelowHighWatermark>,
 );
 
@@ -38,7 +38,7 @@ struct Batch {
     chain: u64,
 }
 
-/// A log, or as much of it as is committed.
+/// A log, or its committed prefix, as a hash chain.
 #[derive(Clone, Debug, Default)]
 struct Chain(Vec<Batch>);
 
@@ -51,7 +51,7 @@ impl Chain {
         self.0.push(Batch { first, last, epoch, crc, chain });
     }
 
-    /// How many batches end before that offset.
+    /// Counts the batches that end before offset `end`.
     fn before(&self, end: i64) -> usize {
         self.0.partition_point(|batch| batch.last < end)
     }
@@ -60,12 +60,12 @@ impl Chain {
         self.0.truncate(self.before(end));
     }
 
-    /// The offset behind the last batch.
+    /// Returns the offset after the last batch.
     fn end(&self) -> i64 {
         self.0.last().map_or(0, |batch| batch.last + 1)
     }
 
-    /// The hash of so many batches.
+    /// Returns the hash of the first `batches` batches.
     fn at(&self, batches: usize) -> Option<u64> {
         batches.checked_sub(1).and_then(|last| self.0.get(last)).map(|batch| batch.chain)
     }
@@ -75,10 +75,10 @@ impl Chain {
 struct Logs {
     since: Since,
     hosts: BTreeMap<usize, Chain>,
-    /// What is committed, and who showed its end first.
+    /// The committed prefix of the log. `exposed_by` is the first host that exposed its end.
     committed: Chain,
     shown_by: usize,
-    /// How far anything was shown in each epoch.
+    /// The highest high watermark of each epoch.
     shown: BTreeMap<i32, i64>,
 }
 
@@ -89,7 +89,8 @@ impl Logs {
         self.shown.clear();
     }
 
-    /// A broker shows what is before `end`.
+    /// Checks a broker's log when its high watermark reaches `end`, and extends the committed
+    /// prefix.
     fn shows(&mut self, host: usize, epoch: i32, end: i64) -> Result<(), String> {
         if !self.since.counts(epoch) {
             return Ok(());
@@ -102,19 +103,22 @@ impl Logs {
         let both = own.min(known);
         if log.at(both) != self.committed.at(both) {
             let pairs = log.0.iter().zip(&self.committed.0);
-            let (own, known) = pairs.clone().find(|(a, b)| a.chain != b.chain).expect("they part");
+            let (own, known) = pairs
+                .clone()
+                .find(|(a, b)| a.chain != b.chain)
+                .expect("the hashes differ, so some batch differs");
             let show = |b: &Batch| format!("{}..={} of epoch {}", b.first, b.last, b.epoch);
             return Err(format!(
-                "its log has {} where {} has shown {}{}",
+                "its log has {} where {} exposed {}{}",
                 show(own),
                 node(self.shown_by),
                 show(known),
-                if own.crc == known.crc { "" } else { ", another batch" }
+                if own.crc == known.crc { "" } else { ", with a different checksum" }
             ));
         }
         if own < known {
             return Err(format!(
-                "its log ends before {}, which {} has shown",
+                "its log lacks offset {}, which {} exposed",
                 self.committed.0[own].first,
                 node(self.shown_by)
             ));
@@ -126,7 +130,7 @@ impl Logs {
         Ok(())
     }
 
-    /// A broker has deleted what lies before that offset, which may be more than it had.
+    /// Handles a broker deleting the records before `start`, which may be beyond its log end.
     fn deletes(&mut self, host: usize, start: i64) {
         if self.hosts.get(&host).is_some_and(|log| log.end() > start) {
             return;
@@ -138,18 +142,18 @@ impl Logs {
         self.hosts.insert(host, log);
     }
 
-    /// A broker cuts its log, as it found in an epoch.
+    /// Truncates a broker's log to `end` in `epoch`. Fails if that removes a committed batch.
     fn cuts(&mut self, host: usize, epoch: i32, end: i64) -> Result<(), String> {
         let shown = self.shown.range(..=epoch).map(|(_, end)| *end).max().unwrap_or(0);
         let log = self.hosts.entry(host).or_default();
         let keeps = log.before(end);
         let both = log.0.len().min(self.committed.before(shown));
-        // If the first batch that goes is that of the others, it was committed.
+        // If the first removed batch matches the committed prefix, it was committed.
         let equal = keeps < both && log.at(keeps + 1) == self.committed.at(keeps + 1);
         log.cut(end);
         match equal {
             true => Err(format!(
-                "it had {} as {} has shown it",
+                "offset {} was below the high watermark that {} exposed",
                 self.committed.0[keeps].first,
                 node(self.shown_by)
             )),
@@ -162,7 +166,7 @@ impl Logs {
             BrokerEvent::LogOpened { start, end, .. } => {
                 self.hosts.entry(host).or_default().cut(*end);
                 if *start > 0 {
-                    // It may have gone down before it could say that it begins there.
+                    // The broker may have died before it could emit `LogStarts`.
                     self.deletes(host, *start);
                 }
                 Ok(())
@@ -177,13 +181,16 @@ impl Logs {
             }
             BrokerEvent::Truncated { end, epoch, .. } => {
                 let judged = self.cuts(host, *epoch, *end);
-                let text =
-                    |why| format!("cuts off what is from {end} on, found in epoch {epoch}; {why}");
+                let text = |why| {
+                    format!("truncated committed records from offset {end} in epoch {epoch}; {why}")
+                };
                 judged.map_err(text)
             }
             BrokerEvent::Watermark { epoch, end, .. } => {
                 let judged = self.shows(host, *epoch, *end);
-                judged.map_err(|why| format!("shows what is before {end}; {why}"))
+                judged.map_err(|why| {
+                    format!("differs from the committed log below high watermark {end}; {why}")
+                })
             }
             _ => Ok(()),
         }
@@ -232,7 +239,7 @@ mod tests {
         judged.map_err(|finding| finding.text)
     }
 
-    /// n1 and n2 hold 0..=4 of epoch 1, n1 has shown that, and has 5..=9 besides.
+    /// n1 and n2 hold offsets 0..=4 of epoch 1 and have exposed them. n1 also holds 5..=9.
     fn cluster() -> Vec<(usize, BrokerEvent)> {
         vec![
             (0, appended(1, 0, 4, 7)),
@@ -248,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn tails_may_differ_and_are_cut() {
+    fn uncommitted_tails_may_differ_and_be_truncated() {
         then(&[
             (1, appended(2, 5, 6, 9)),
             (1, shows(2, 7)),
@@ -263,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_begins_anew_has_what_others_had() {
+    fn log_restarted_at_start_offset_inherits_deleted_prefix() {
         let late = |crc| {
             then(&[
                 (0, shows(1, 10)),
@@ -273,55 +280,63 @@ mod tests {
             ])
         };
         late(8).unwrap();
-        assert!(late(9).unwrap_err().contains("another batch"));
+        assert!(late(9).unwrap_err().contains("a different checksum"));
         then(&[(1, starts(3)), (0, shows(1, 10)), (1, appended(1, 5, 9, 8)), (1, shows(1, 10))])
-            .expect("who deletes what it has goes on with the rest");
+            .expect("a replica that deletes a prefix keeps the rest of its log");
     }
 
     #[test]
-    fn a_tail_that_was_kept_is_found() {
+    fn untruncated_divergent_tail_is_a_violation() {
         let facts = [(1, appended(2, 5, 9, 9)), (1, shows(2, 10)), (0, shows(2, 10))];
         assert_eq!(
             then(&facts).unwrap_err(),
-            "t-0: n1 shows what is before 10; its log has 5..=9 of epoch 1 where n2 has shown \
-             5..=9 of epoch 2, another batch"
+            "t-0: n1 differs from the committed log below high watermark 10; its log has 5..=9 \
+             of epoch 1 where n2 exposed 5..=9 of epoch 2, with a different checksum"
         );
         let early = [(2, appended(1, 0, 3, 7)), (2, appended(1, 4, 4, 7)), (2, shows(1, 5))];
-        assert!(then(&early).unwrap_err().contains("0..=3 of epoch 1"), "cut otherwise");
+        assert!(
+            then(&early).unwrap_err().contains("0..=3 of epoch 1"),
+            "the batch boundaries differ"
+        );
     }
 
     #[test]
-    fn a_watermark_beyond_the_log_is_found() {
+    fn watermark_beyond_log_end_is_a_violation() {
         let text = then(&[(2, shows(1, 5))]).unwrap_err();
         assert_eq!(
             text,
-            "t-0: n3 shows what is before 5; its log ends before 0, which n2 has shown"
+            "t-0: n3 differs from the committed log below high watermark 5; its log lacks offset \
+             0, which n2 exposed"
                 .replace("n2", "n1")
         );
     }
 
     #[test]
-    fn what_was_shown_is_not_cut_off() {
+    fn exposed_records_must_not_be_truncated() {
         let text = then(&[(1, cut(0, 1))]).unwrap_err();
         assert_eq!(
             text,
-            "t-0: n2 cuts off what is from 0 on, found in epoch 1; it had 0 as n1 has shown it"
+            "t-0: n2 truncated committed records from offset 0 in epoch 1; offset 0 was below \
+             the high watermark that n1 exposed"
         );
-        then(&[(0, cut(5, 2))]).expect("that was not shown");
-        then(&[(0, shows(3, 10)), (0, cut(5, 2))]).expect("that was shown later than it leads");
-        then(&[(0, shows(3, 10)), (0, cut(5, 4))]).expect_err("and that was not");
-        then(&[(1, opened(0)), (1, appended(1, 0, 4, 7)), (1, shows(1, 5))]).expect("it lost it");
+        then(&[(0, cut(5, 2))]).expect("the tail was never exposed");
+        then(&[(0, shows(3, 10)), (0, cut(5, 2))])
+            .expect("the tail was exposed only in a later epoch");
+        then(&[(0, shows(3, 10)), (0, cut(5, 4))])
+            .expect_err("the tail was exposed in an earlier epoch");
+        then(&[(1, opened(0)), (1, appended(1, 0, 4, 7)), (1, shows(1, 5))])
+            .expect("the records were lost, not truncated");
     }
 
     #[test]
-    fn after_a_leader_that_lost_something_the_chain_begins_anew() {
+    fn chain_starts_over_after_history_reset() {
         let mut logs = Logs::default();
         for (host, event) in cluster() {
             logs.hears(host, &event).unwrap();
         }
         logs.anew(3);
         logs.hears(0, &cut(0, 3)).unwrap();
-        logs.hears(1, &shows(1, 5)).expect("an epoch that counts no more");
+        logs.hears(1, &shows(1, 5)).expect("epochs before the reset are ignored");
         logs.hears(2, &appended(3, 0, 1, 9)).unwrap();
         logs.hears(2, &shows(3, 2)).unwrap();
         assert!(logs.hears(1, &shows(3, 2)).is_err());

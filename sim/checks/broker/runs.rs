@@ -1,55 +1,58 @@
-//! A map from numbers to numbers that is mostly consecutive: record numbers to offsets, offsets to records.
-//! It is kept as runs in which both sides count on together, so a million records that were written in
-//! order are one run. Where that is not enough to tell two records apart, a run has a tag.
+//! A run-length encoded map from integers to integers, such as record numbers to offsets or offsets
+//! to record numbers. A run maps consecutive keys to consecutive values, so a million records
+//! written in order take one run. Each run also has a tag, for cases in which the value alone does
+//! not identify a record.
 //!
-//! A number has one image. Putting in another is a clash, and the map stays as it was. Left out: removal.
+//! A key has one value. Inserting a different value is a conflict and leaves the map unchanged. Not
+//! supported: removal.
 
 use std::collections::BTreeMap;
 
-/// Numbers to numbers with a tag.
+/// A run-length encoded map from integer keys to tagged integer values.
 #[derive(Clone, Debug)]
 pub(crate) struct Runs<T> {
-    /// By their first number.
+    /// The runs, by their first key.
     runs: BTreeMap<u64, Run<T>>,
 }
 
-/// `len` consecutive numbers whose images are `to` and what follows.
+/// `len` consecutive keys that map to consecutive values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Run<T> {
-    /// The first number.
+    /// The first key.
     pub(crate) first: u64,
-    /// How many.
+    /// The number of keys.
     pub(crate) len: u64,
-    /// The first image.
+    /// The value of the first key.
     pub(crate) to: u64,
-    /// What the images are images of.
+    /// Qualifies the values, for example with the client that numbered the records.
     pub(crate) tag: T,
 }
 
-/// A number was there with another image.
+/// An attempt to insert a key that already has a different value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Clash<T> {
-    /// The number.
+    /// The first conflicting key.
     pub(crate) number: u64,
-    /// The image that it had.
+    /// The existing tag and value.
     pub(crate) was: (T, u64),
-    /// The image that it was to get.
+    /// The rejected tag and value.
     pub(crate) is: (T, u64),
 }
 
 impl<T> Run<T> {
-    /// The number after the last.
+    /// Returns the key after the last one.
     pub(crate) fn end(&self) -> u64 {
         self.first + self.len
     }
 
-    /// The first number whose image is that or a later one, and how many there are from it on.
+    /// Returns the first key and the length of the part of the run whose values are at least
+    /// `value`.
     fn since(&self, image: u64) -> (u64, u64) {
         let before = image.saturating_sub(self.to).min(self.len);
         (self.first + before, self.len - before)
     }
 
-    /// The image of a number from `first` on.
+    /// Returns the value of `key`, which must be at least `first`.
     fn image(&self, number: u64) -> u64 {
         self.to.wrapping_add(number - self.first)
     }
@@ -62,7 +65,7 @@ impl<T> Default for Runs<T> {
 }
 
 impl<T: Copy + Eq> Runs<T> {
-    /// Puts a run in. Numbers that are there already must have the same image.
+    /// Inserts a run. Fails if one of its keys already has a different value or tag.
     pub(crate) fn put(&mut self, run: Run<T>) -> Result<(), Clash<T>> {
         if run.len == 0 {
             return Ok(());
@@ -74,7 +77,8 @@ impl<T: Copy + Eq> Runs<T> {
         for other in self.runs.range(from..=run.end()).map(|(_, other)| *other) {
             let low = run.first.max(other.first);
             let high = run.end().min(other.end());
-            // Counted on from where the other begins, both would map a number to the same image.
+            // The runs agree if they have the same tag and the same difference between value and
+            // key.
             let one = other.to.wrapping_sub(other.first) == run.to.wrapping_sub(run.first)
                 && other.tag == run.tag;
             if low < high && !one {
@@ -97,7 +101,7 @@ impl<T: Copy + Eq> Runs<T> {
         Ok(())
     }
 
-    /// The first of so many numbers that is not there.
+    /// Returns the first key in `first..first + len` that is not in the map.
     pub(crate) fn missing(&self, first: u64, len: u64) -> Option<u64> {
         let mut next = first;
         if let Some((_, run)) = self.runs.range(..=first).next_back() {
@@ -112,7 +116,7 @@ impl<T: Copy + Eq> Runs<T> {
         (next < first + len).then_some(next)
     }
 
-    /// How many of so many numbers are not there.
+    /// Counts the keys in `first..first + len` that are not in the map.
     pub(crate) fn absent(&self, first: u64, len: u64) -> u64 {
         let end = first + len;
         let from = self.runs.range(..=first).next_back().map_or(first, |(first, _)| *first);
@@ -120,7 +124,7 @@ impl<T: Copy + Eq> Runs<T> {
         len - self.runs.range(from..end).map(|(_, run)| there(run)).sum::<u64>()
     }
 
-    /// The first of so many numbers that is there.
+    /// Returns the first key in `first..first + len` that is in the map.
     pub(crate) fn present(&self, first: u64, len: u64) -> Option<u64> {
         let before = self.runs.range(..=first).next_back();
         if before.is_some_and(|(_, run)| run.end() > first) {
@@ -129,7 +133,7 @@ impl<T: Copy + Eq> Runs<T> {
         self.runs.range(first..first + len).next().map(|(first, _)| *first)
     }
 
-    /// The run that holds a number, the one before it, and the one after it.
+    /// Returns the run that contains `key`, the previous run and the next run.
     pub(crate) fn around(&self, number: u64) -> [Option<Run<T>>; 3] {
         let holds = self.runs.range(..=number).next_back().map(|(_, run)| *run);
         let Some(holds) = holds.filter(|run| number < run.end()) else { return [None; 3] };
@@ -138,23 +142,24 @@ impl<T: Copy + Eq> Runs<T> {
         [Some(holds), before, after]
     }
 
-    /// All of them, in the order of their numbers.
+    /// Iterates over the runs in key order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Run<T>> {
         self.runs.values()
     }
 }
 
-/// A set of numbers: runs whose images say nothing.
+/// A set of integers: a map whose values are unused.
 pub(crate) type Numbers = Runs<()>;
 
 impl Runs<()> {
-    /// Puts so many numbers in.
+    /// Adds `first..first + len` to the set.
     pub(crate) fn add(&mut self, first: u64, len: u64) {
-        self.put(Run { first, len, to: first, tag: () }).expect("a number is its own image");
+        self.put(Run { first, len, to: first, tag: () })
+            .expect("a set maps each key to itself, so it has no conflicts");
     }
 
-    /// Of the numbers whose image is `image` or a later one: the first that is not among those, and how many
-    /// are not.
+    /// Finds the keys that have a value of at least `min_value` and are not in `set`. Returns the
+    /// first such key and their count.
     pub(crate) fn lacking(&self, there: Option<&Numbers>, image: u64) -> (Option<u64>, u64) {
         let nothing = Numbers::default();
         let there = there.unwrap_or(&nothing);
@@ -177,13 +182,13 @@ mod tests {
     }
 
     #[test]
-    fn images_count_on_from_anywhere() {
+    fn suffix_starts_at_any_value() {
         let images = [0, 100, 103, 104, 200].map(|image| run(7, 4, 100).since(image));
         assert_eq!(images, [(7, 4), (7, 4), (10, 1), (11, 0), (11, 0)]);
     }
 
     #[test]
-    fn what_counts_on_is_one_run() {
+    fn adjacent_runs_are_merged() {
         let mut runs = Runs::default();
         for batch in [3, 0, 1, 2, 1] {
             runs.put(run(10 * batch, 10, 100 + 10 * batch)).unwrap();
@@ -192,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn another_image_is_a_clash_and_changes_nothing() {
+    fn conflicting_value_is_rejected_and_changes_nothing() {
         let mut runs = Runs::default();
         runs.put(run(10, 10, 110)).unwrap();
         let clash = runs.put(run(15, 10, 116)).unwrap_err();
@@ -203,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_are_found() {
+    fn around_returns_neighbouring_runs() {
         let mut runs = Runs::default();
         for (first, to) in [(0, 0), (5, 50), (9, 40)] {
             runs.put(run(first, 2, to)).unwrap();
@@ -213,9 +218,9 @@ mod tests {
     }
 
     proptest! {
-        /// Beside the plain map of each number.
+        /// Compares the map with a `BTreeMap` that stores every key.
         #[test]
-        fn runs_are_the_plain_map(
+        fn range_map_matches_a_plain_map(
             puts in prop::collection::vec((0u64..40, 1u64..6, 0u64..3, 0u8..2), 1..60),
         ) {
             let mut runs = Runs::default();

@@ -1,9 +1,9 @@
-//! Should be seen now and then where `unclean_election` is on: a replica that was not in sync began to lead.
-//! Records that were acknowledged may be gone with that, and the claims about them do not judge the
-//! partition by what was before.
+//! A `sometimes` check for scenarios with `unclean_election` on: an out-of-sync replica became
+//! leader. Acknowledged records may be lost then, so the other checks ignore the partition's
+//! earlier history.
 //!
-//! Each such beginning counts, and what follows the blackout does not. Where the setting is off there must
-//! be none; `isr_rules` then sees who leads.
+//! Every such election before the final fault counts. With the setting off there must be none,
+//! which `isr_rules` checks.
 
 use broker::event::BrokerEvent;
 use seed::check::Fact;
@@ -13,7 +13,7 @@ use crate::common::counter::seen;
 use crate::common::word::sometimes;
 
 pub const WORD: CheckWord =
-    sometimes("a replica that was not in sync began to lead a partition", |a| {
+    sometimes("an out-of-sync replica became the leader of a partition", |a| {
         seen::<BrokerEvent>(a, sees)
     });
 
@@ -28,7 +28,7 @@ mod tests {
     use crate::common::counter::tests::count;
 
     #[test]
-    fn an_unclean_leader_counts_and_a_clean_one_does_not() {
+    fn only_unclean_elections_count() {
         let place = place();
         let isr = vec![1];
         let unclean = BrokerEvent::LeaderBegins { place, epoch: 2, end: 0, isr, unclean: true };

@@ -1,4 +1,4 @@
-//! The check behind most `sometimes` properties: it counts the facts that match a predicate.
+//! The check behind most `sometimes` properties. It counts the events that match a predicate.
 
 use std::any::TypeId;
 
@@ -13,13 +13,14 @@ struct Counter<S> {
     hears: &'static [TypeId],
     ignores: fn(&dyn Event) -> bool,
     sees: S,
-    /// Whether the final power loss has begun. Later facts result from neither a fault nor the load.
+    /// Whether the final fault has begun. Later events result from neither a planned fault nor the
+    /// workload.
     is_over: bool,
     count: u64,
 }
 
-/// Makes a check that counts the kernel events and events of type `E` for which `sees` is true. The check
-/// takes no argument.
+/// Creates a check that counts the kernel events and events of type `E` that match `predicate`. The
+/// check takes no argument.
 pub(crate) fn seen<E: Event>(
     argument: Option<&str>,
     sees: impl FnMut(&Fact<'_>) -> bool + Send + 'static,
@@ -27,7 +28,7 @@ pub(crate) fn seen<E: Event>(
     seen_except::<E>(argument, |_| false, sees)
 }
 
-/// Like [`seen`], with `ignores` as the check's [`Check::ignores`].
+/// Like [`event_counter`], with `ignores` as the check's [`Check::ignores`].
 pub(crate) fn seen_except<E: Event>(
     argument: Option<&str>,
     ignores: fn(&dyn Event) -> bool,
@@ -68,7 +69,7 @@ impl<S: FnMut(&Fact<'_>) -> bool + Send> Check for Counter<S> {
 pub(crate) mod tests {
     use super::*;
 
-    /// Counts the (host, event) pairs for which `sees` is true.
+    /// Counts the (host, event) pairs that match `predicate`.
     pub(crate) fn count(sees: impl FnMut(&Fact<'_>) -> bool, facts: &[(usize, &dyn Event)]) -> u64 {
         let mut counter =
             Counter { hears: &[], ignores: |_| false, sees, is_over: false, count: 0 };
@@ -79,7 +80,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn sightings_count_until_the_blackout() {
+    fn matches_are_counted_until_final_fault() {
         let seen_one = KernelEvent::Paused;
         let other = KernelEvent::StopAsked;
         let dark = KernelEvent::Phase { name: "blackout" };

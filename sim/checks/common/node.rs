@@ -1,14 +1,14 @@
-//! The name of a node, and the end of its process.
+//! Helpers to name a node and to detect the end of its process.
 
 use seed::check::Fact;
 use seed::event::KernelEvent;
 
-/// The name of the node with index `host`: `n1` for 0.
+/// Returns the name of the node with index `host`: `n1` for 0.
 pub(crate) fn node(host: usize) -> String {
     format!("n{}", host + 1)
 }
 
-/// How the host's process ended, if `fact` ends it.
+/// Returns the cause if the event ends the host's process.
 pub(crate) fn death(fact: &Fact<'_>) -> Option<&'static str> {
     match fact.get()? {
         KernelEvent::Crashed { .. } => Some("crash"),

@@ -1,4 +1,4 @@
-//! Recognises the facts that start a phase of the run.
+//! Recognises the events that start a phase of the run.
 
 use seed::check::{Fact, View};
 use seed::event::KernelEvent;
@@ -8,7 +8,7 @@ pub(crate) fn enters(fact: &Fact<'_>, phase: &str) -> bool {
     matches!(fact.get(), Some(KernelEvent::Phase { name }) if *name == phase)
 }
 
-/// Whether `fact` ends the load: at the heal, or after the recovery if the scenario has one.
+/// Whether `fact` ends the load phase: at the heal, or after the recovery if the scenario has one.
 pub(crate) fn ends_load(fact: &Fact<'_>, view: &View<'_>) -> bool {
     let over = enters(fact, "heal") || enters(fact, "settle");
     over && view.instants().load_ended.is_some()

@@ -4,7 +4,8 @@ use host::statistics::quantile;
 use seed::Time;
 use seed::check::{Measure, Unit};
 
-/// One metric for each (name, per mille) in `wanted`, or none without samples. `samples` need not be sorted.
+/// Returns one metric for each (name, per mille) in `wanted`, or none if there are no samples.
+/// `samples` need not be sorted.
 pub(crate) fn quantiles(samples: &[Time], wanted: &[(&'static str, usize)]) -> Vec<Measure> {
     let mut sorted = samples.to_vec();
     sorted.sort_unstable();
@@ -18,7 +19,7 @@ pub(crate) fn quantiles(samples: &[Time], wanted: &[(&'static str, usize)]) -> V
     wanted.iter().filter_map(one).collect()
 }
 
-/// The rate of `count` events in `span` nanoseconds, in thousandths per second.
+/// Returns the rate of `count` events in `span` nanoseconds, in thousandths per second.
 pub(crate) fn rate(count: u64, span: Time) -> u64 {
     let thousandths = u128::from(count) * 1_000_000_000_000 / u128::from(span.max(1));
     u64::try_from(thousandths).unwrap_or(u64::MAX)

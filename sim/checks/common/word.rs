@@ -3,7 +3,8 @@
 use seed::check::Check;
 use seed::registry::{CheckWord, MakeCheck, Property};
 
-/// An entry without a name. The list in the directory's `mod.rs` names it after its module.
+/// Creates a registry entry without a name. The list in the directory's `mod.rs` names it after its
+/// module.
 const fn word(property: Property, about: &'static str, make: MakeCheck) -> CheckWord {
     CheckWord { word: "", about, claim: property, make }
 }
@@ -13,7 +14,7 @@ pub(crate) const fn always(about: &'static str, make: MakeCheck) -> CheckWord {
     word(Property::Always, about, make)
 }
 
-/// A liveness property: it must come to hold after all faults are healed.
+/// A liveness property: it must eventually hold after all faults are healed.
 pub(crate) const fn eventually(about: &'static str, make: MakeCheck) -> CheckWord {
     word(Property::Eventually, about, make)
 }
@@ -28,7 +29,7 @@ pub(crate) const fn measured(about: &'static str, make: MakeCheck) -> CheckWord 
     word(Property::Measures, about, make)
 }
 
-/// Makes a check that takes no argument.
+/// Creates a check that takes no argument.
 pub(crate) fn plain<C: Check + Default + 'static>(
     argument: Option<&str>,
 ) -> Result<Box<dyn Check>, String> {
@@ -37,6 +38,6 @@ pub(crate) fn plain<C: Check + Default + 'static>(
 
 /// Fails if the scenario passed an argument to the check.
 pub(crate) fn none(argument: Option<&str>) -> Result<(), String> {
-    let too_much = |text| format!("it takes no argument; `({text})` is too much");
+    let too_much = |text| format!("this check takes no argument; remove `({text})`");
     argument.map_or(Ok(()), |text| Err(too_much(text)))
 }

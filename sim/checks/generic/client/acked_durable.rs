@@ -1,21 +1,24 @@
-//! Every acknowledged write reads back after all hosts lost power at once. For each key the newest
-//! acknowledged write (put, compare-and-set or delete) is remembered; what clients read after the
-//! blackout must be that write, or a later one that may have happened: one whose outcome nobody
-//! knows. So a key may be missing only if it was never acknowledged, if it was last acknowledged as
-//! deleted, or if a delete without known outcome may have come after. A value must be one that a
-//! client asked to write and was not told had failed, in the version that was acknowledged, if one
-//! was. A reader that finds bytes other than those written says so with the value `u64::MAX`.
+//! Every acknowledged write can be read back after all hosts lose power simultaneously. The check
+//! remembers the newest acknowledged write (put, compare-and-set or delete) of each key. A read
+//! after the final fault must return that write, or a later one whose outcome is unknown. So a key
+//! may be missing only if no write to it was acknowledged, if the last acknowledged write was a
+//! delete, or if a delete with unknown outcome may have followed. A value must come from a
+//! requested write that was not reported as failed, and must have the acknowledged version, if
+//! there is one. A reader reports corrupt bytes as the value `u64::MAX`.
 //!
-//! A scenario that names this check gets the blackout: measures close, power fails everywhere, the
-//! cluster restarts and settles, clients read back all they wrote. A key that cannot be read counts
-//! as lost if a write to it was acknowledged, unless the cluster has not come back: then that is the
-//! failure, only what is read can show a loss, and the keys are counted, `keys_excused`, and said. No
-//! fault excuses one. Left out: reads during the load (`read_fresh`), and that a write without known
-//! outcome can come no more once the same session's next command was acknowledged: it counts for good
-//! as one that may have come last.
-//! Source: Jepsen's lost-write checks, etcd's robustness tests.
+//! Naming this check adds the final fault to a scenario: metrics stop, all hosts lose power, the
+//! cluster restarts and settles, and clients read back everything they wrote. An unreadable key
+//! counts as lost if a write to it was acknowledged, unless the cluster has not recovered. In that
+//! case the missing recovery is the failure, only successful reads can show a loss, and unreadable
+//! keys are reported and counted in `keys_excused`. No fault excuses a lost key.
 //!
-//! This file covers the clients of built-in nodes. For clients that talk to programs see `history`.
+//! Reads during the load phase are checked by `read_fresh`. Not modelled: a write with unknown
+//! outcome can no longer take effect once the next command of its session is acknowledged. The
+//! check assumes that such a write may always have been the last. Source: Jepsen's lost-write
+//! checks, etcd's robustness tests.
+//!
+//! This file covers the clients of built-in nodes. For the clients of unmodified programs, see
+//! `history`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,14 +31,15 @@ use crate::common::word::always;
 use crate::generic::client::history::{ByClient, Level};
 
 pub const WORD: CheckWord = always(
-    "every acknowledged write reads back after the final fault (by default all hosts lose power)",
+    "every acknowledged write can be read back after the final fault (by default, all hosts lose \
+     power)",
     |argument| ByClient::<AckedDurable>::make(argument, Level::Durable),
 );
 
-/// An operation: (client's host, its number).
+/// Identifies an operation: (client's host, operation number).
 type Op = (usize, u64);
 
-/// What a write leaves behind.
+/// The effect of a write on its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Left {
     Value(u64),
@@ -62,24 +66,24 @@ struct Acked {
 struct Key {
     /// The newest acknowledged write.
     acked: Option<Acked>,
-    /// Values that may be there, with the version in which they were acknowledged; 0: not, or not
-    /// told.
+    /// The values that the key may hold, each with the version at which it was acknowledged. The
+    /// version is 0 if the write was not acknowledged or the response had none.
     possible: BTreeMap<u64, u64>,
-    /// Deletes under way or without known outcome.
+    /// The number of deletes that are in flight or have an unknown outcome.
     may_delete: u64,
-    /// How many writes were acknowledged.
+    /// The number of acknowledged writes.
     acknowledgements: u64,
-    /// Whether a client read it back, or tried to.
+    /// Whether a client read the key back, or tried to.
     is_read_back: bool,
 }
 
-/// What was promised, by key.
+/// Tracks the acknowledged and possible writes of every key.
 #[derive(Default)]
 struct AckedDurable {
     keys: BTreeMap<String, Key>,
-    /// Writes without outcome.
+    /// The writes in flight, with their keys.
     open: BTreeMap<Op, (String, Left)>,
-    /// Keys with an acknowledged write that could not be read from a cluster that was not back.
+    /// Keys with an acknowledged write that were unreadable because the cluster had not recovered.
     unread: BTreeSet<String>,
 }
 
@@ -123,7 +127,9 @@ impl Key {
         let Some(known) = self.possible.get(&value).copied() else {
             return Err(match value {
                 u64::MAX => format!("{name} reads as something that no client wrote"),
-                _ => format!("{name} reads as {what}, which had failed or was never asked for"),
+                _ => format!(
+                    "{name} reads as {what}, but that write had failed or was never requested"
+                ),
             });
         };
         if let Some(Acked { version: promised, left }) = self.acked {
@@ -142,8 +148,8 @@ impl Key {
         }
         if known > 0 && known != version {
             return Err(format!(
-                "{name} reads as {what} in version {version}, and it was acknowledged as version \
-                 {known}"
+                "{name} reads as {what} in version {version}, but that value was acknowledged as \
+                 version {known}"
             ));
         }
         Ok(())
@@ -164,7 +170,7 @@ impl AckedDurable {
 
     fn learns(&mut self, op: Op, end: OpEnd, version: u64) -> Result<(), String> {
         let Some((name, left)) = self.open.remove(&op) else { return Ok(()) };
-        let key = self.keys.get_mut(&name).expect("known since it was asked for");
+        let key = self.keys.get_mut(&name).expect("the key was added when the write was invoked");
         match (end, left) {
             (OpEnd::Unknown, _) => Ok(()),
             (OpEnd::Fail, Left::Value(value)) => {
@@ -198,7 +204,7 @@ impl AckedDurable {
     }
 }
 
-/// A value's name, by the write it came from.
+/// Describes a value by the client and operation that wrote it.
 fn show(value: u64) -> String {
     if value == u64::MAX {
         return "a damaged value".into();
@@ -261,7 +267,8 @@ impl Check for AckedDurable {
     }
 
     fn excused(&self) -> Option<Excused> {
-        let text = "acknowledged keys could not be read, and are excused: the cluster was not back";
+        let text = "acknowledged keys were unreadable, but are excused because the cluster had not \
+             recovered";
         let count = self.unread.len() as u64;
         Some(Excused { name: "keys_excused", count, text: format!("{count} {text}") })
     }
@@ -293,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn the_promised_version_or_a_newer_one_may_be_read() {
+    fn acked_or_newer_version_may_be_read() {
         let check = ledger();
         check.reads("k", Some((5, 1))).unwrap();
         check.reads("k", Some((6, 2))).unwrap();
@@ -302,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_promise_counts_in_whatever_order_they_come() {
+    fn newest_version_counts_regardless_of_ack_order() {
         let mut check = ledger();
         check.asks((8, 1), "k", Left::Value(1 << 32 | 1));
         check.learns((8, 1), OpEnd::Ok, 4).unwrap();
@@ -311,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_in_each_of_its_forms_is_found() {
+    fn every_form_of_loss_is_detected() {
         let check = ledger();
         let missing = check.reads("k", None).unwrap_err();
         assert_eq!(missing, "k, acknowledged as version 5, is missing");
@@ -323,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn values_out_of_nowhere_and_failed_writes_are_found() {
+    fn unwritten_and_failed_values_are_violations() {
         let check = ledger();
         assert!(check.reads("k", Some((6, 3))).unwrap_err().contains("client 0, op 3"));
         assert!(check.reads("k", Some((6, 77))).is_err());
@@ -331,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn one_version_for_two_writes_is_found() {
+    fn two_writes_with_one_version_are_a_violation() {
         let mut check = ledger();
         check.asks((8, 1), "k", Left::Value(1 << 32 | 1));
         assert!(check.learns((8, 1), OpEnd::Ok, 5).is_err());
@@ -342,21 +349,21 @@ mod tests {
     }
 
     #[test]
-    fn a_value_in_a_version_that_is_not_its_own_was_written_twice() {
+    fn value_with_unexpected_version_is_a_violation() {
         let text = ledger().reads("k", Some((9, 1))).unwrap_err();
         assert_eq!(
             text,
-            "k reads as the value of client 0, op 1 in version 9, and it was acknowledged as \
-             version 5"
+            "k reads as the value of client 0, op 1 in version 9, but that value was \
+             acknowledged as version 5"
         );
     }
 
     #[test]
-    fn a_deleted_key_may_be_missing_and_may_not_come_back() {
+    fn deleted_key_may_be_missing_but_must_not_reappear() {
         let mut check = ledger();
         deletes(&mut check, 4, OpEnd::Ok, 7);
         check.reads("k", None).unwrap();
-        check.reads("k", Some((8, 2))).expect("op 2 may have come after");
+        check.reads("k", Some((8, 2))).expect("op 2 may have taken effect after the delete");
         let back = check.reads("k", Some((5, 1))).unwrap_err();
         assert_eq!(back, "k, acknowledged as deleted in version 7, reads as version 5");
         assert!(check.reads("k", Some((7, 2))).unwrap_err().contains("a delete was acknowledged"));
@@ -364,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delete_that_may_have_happened_excuses_a_missing_key() {
+    fn delete_with_unknown_outcome_excuses_missing_key() {
         for end in [OpEnd::Unknown, OpEnd::Ok, OpEnd::Fail] {
             let mut check = ledger();
             deletes(&mut check, 4, end, if end == OpEnd::Ok { 4 } else { 0 });
@@ -374,11 +381,11 @@ mod tests {
         }
         let mut check = ledger();
         check.asks((9, 4), "k", Left::Nothing);
-        check.reads("k", None).expect("it is under way");
+        check.reads("k", None).expect("the delete is in flight");
     }
 
     #[test]
-    fn a_write_after_a_delete_is_promised_again() {
+    fn write_after_delete_must_be_durable() {
         let mut check = ledger();
         deletes(&mut check, 4, OpEnd::Ok, 7);
         check.asks((9, 5), "k", Left::Value(5));

@@ -1,6 +1,6 @@
-//! The history that clients print satisfies `check.consistency` under `check.model`. Without these keys the
-//! model is inferred from the operations, and is checked for what `judge` checks by default: serializability
-//! for transactions, for example. Setting `check.consistency` adds this check to a scenario.
+//! The history that clients print satisfies `check.consistency` under `check.model`. Without these
+//! keys, the model is inferred from the operations and checked at `judge`'s default level, such as
+//! serializability for transactions. Setting `check.consistency` adds this check to a scenario.
 
 use seed::check::Check;
 use seed::registry::CheckWord;

@@ -1,13 +1,14 @@
-//! After the faults the cluster does what it did before them: acknowledgements per second in the second
-//! half of the recovery are at least the share in parentheses of those between the beginning of the load
-//! and the first act of the plan. A cluster that is healed and still answers nobody in time, for it
-//! works on what nobody waits for any more, is in a metastable failure: no fault is left to blame.
+//! Goodput recovers after the faults. The rate of acknowledgements in the second half of the
+//! recovery must reach a given percentage of the baseline, which is the rate between the start of
+//! the load phase and the first fault. A healed cluster that still misses every deadline, because
+//! it is busy with requests that clients have abandoned, is in a metastable failure: the outage
+//! outlives its trigger.
 //!
-//! It judges runs of scenarios with a `recovery` in which a fault acted and the calm before it had 20
-//! acknowledgements; of others it says nothing. That it judged is seen in the measures `goodput_calm`,
-//! `goodput_end` and `goodput_ratio`, which other runs do not have: a symptom that compares one of them is
-//! not shown by a run that was not judged. The load has to outlast the recovery: clients that are done
-//! acknowledge nothing. Source: Bronson et al., Metastable Failures in Distributed Systems (2021).
+//! A run is checked only if its scenario has a `recovery`, a fault fired, and the baseline has at
+//! least 20 acknowledgements. Only such runs have the metrics `goodput_calm`, `goodput_end` and
+//! `goodput_ratio`, so other runs never show a symptom that uses one of them. The workload must
+//! last through the recovery, because finished clients get no acknowledgements. Source: Bronson et
+//! al., Metastable Failures in Distributed Systems (2021).
 
 use host::unit::{Ratio, parse_ratio, show_ratio};
 use seed::Time;
@@ -18,22 +19,24 @@ use seed::registry::CheckWord;
 
 use crate::common::word::eventually;
 
-/// Fewer acknowledgements are no measure of a calm cluster.
+/// The fewest acknowledgements that give a meaningful baseline.
 const CALM_MIN: u64 = 20;
 
 pub const WORD: CheckWord = eventually(
-    "in the second half of the recovery clients get at least the share in parentheses of the \
-     acknowledgements per second that they got before the first fault; measures goodput_calm, \
-     goodput_end and goodput_ratio, the last over the first",
+    "in the second half of the recovery, acknowledgements per second reach at least the \
+     percentage in parentheses of their rate before the first fault; measures goodput_calm \
+     (before the fault), goodput_end (in the recovery) and goodput_ratio (goodput_end / \
+     goodput_calm)",
     make,
 );
 
 fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let text = argument.ok_or("how much of it? write for example `goodput_back(90%)`")?;
+    let text = argument.ok_or("a percentage is required, for example `goodput_back(90%)`")?;
     let share = parse_ratio(text)?;
     if share.0 == 0 || share.0 > 1_000_000 {
         return Err(
-            "more than nothing and no more than all; for example `goodput_back(90%)`".into()
+            "the percentage must be above 0% and at most 100%, for example `goodput_back(90%)`"
+                .into(),
         );
     }
     Ok(Box::new(GoodputBack { share, calm: 0, first_fault: None, after: Vec::new() }))
@@ -41,19 +44,19 @@ fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
 
 struct GoodputBack {
     share: Ratio,
-    /// Acknowledgements before the first fault.
+    /// The number of acknowledgements before the first fault.
     calm: u64,
     first_fault: Option<Time>,
-    /// When those after the heal came.
+    /// The times of the acknowledgements after the heal.
     after: Vec<Time>,
 }
 
-/// What is compared, in thousandths of acknowledgements per second.
+/// The two rates to compare, in thousandths of acknowledgements per second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Goodput {
     calm: u64,
     end: u64,
-    /// How long the end is, in nanoseconds.
+    /// The length of the window in which `recovered` is measured, in nanoseconds.
     span: Time,
 }
 
@@ -75,7 +78,7 @@ impl GoodputBack {
         }
     }
 
-    /// `None` if there is nothing to compare.
+    /// Returns the goodput before and after the faults, or `None` if there is nothing to compare.
     fn goodput(&self, instants: Instants) -> Option<Goodput> {
         let began = instants.load_began?;
         let healed = instants.healed?;
@@ -95,8 +98,8 @@ impl GoodputBack {
         let show = |rate: u64| format!("{}.{:03}", rate / 1_000, rate % 1_000);
         (u128::from(end) < enough).then(|| {
             format!(
-                "{} of the goodput before the first fault, {} acknowledgements per second: the last {} \
-                 ms of the recovery had {}",
+                "goodput did not return to {} of its rate before the first fault ({} \
+                 acknowledgements per second): the last {} ms of the recovery had {} per second",
                 show_ratio(self.share),
                 show(calm),
                 host::unit::millis(span),
@@ -118,7 +121,7 @@ impl Check for GoodputBack {
         self.missing(view.instants()).map_or(Standing::Holds, Standing::Awaits)
     }
 
-    /// It tells of a load that is over.
+    /// This check is about the finished load phase, so it never marks the cluster as unrecovered.
     fn is_back(&self, _: &View<'_>) -> Option<bool> {
         Some(true)
     }
@@ -139,7 +142,8 @@ impl Check for GoodputBack {
         let instants = view.instants();
         let compared = u64::from(self.goodput(instants).is_some());
         let evidence = Evidence::default().count(compared, "goodput comparisons");
-        // A swarm's first fault often comes too early for a comparison, so that is not a gap.
+        // In a swarm the first fault often comes too early for a baseline, so that alone does not
+        // make the run vacuous.
         if instants.load_ended != instants.healed {
             return evidence;
         }
@@ -156,8 +160,9 @@ mod tests {
 
     const SECOND: Time = 1_000_000_000;
 
-    /// A load from 1 s on, a fault at 3 s, healed at 5 s, the end at 9 s; `calm` acknowledgements per second
-    /// before the fault and `end` in the last two seconds.
+    /// A run whose load starts at 1 s, with a fault at 3 s, the heal at 5 s and the end at 9 s. It
+    /// has `baseline` acknowledgements per second before the fault, and `recovered` in the last two
+    /// seconds.
     fn judged(calm: u64, end: u64) -> (GoodputBack, Instants) {
         let share = Ratio(900_000);
         let mut check = GoodputBack { share, calm: 0, first_fault: None, after: Vec::new() };
@@ -185,28 +190,29 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_given() {
+    fn requires_a_valid_percentage() {
         assert!(make(Some("90%")).is_ok());
-        assert!(make(None).err().expect("refused").contains("goodput_back(90%)"));
+        assert!(make(None).err().expect("the argument is required").contains("goodput_back(90%)"));
         assert!(
             make(Some("0%")).is_err() && make(Some("120%")).is_err() && make(Some("9")).is_err()
         );
     }
 
     #[test]
-    fn goodput_that_comes_back_is_enough_and_goodput_that_does_not_is_missed() {
+    fn goodput_below_threshold_is_a_violation() {
         let (check, instants) = judged(100, 90);
         assert_eq!(check.missing(instants), None);
         let (check, instants) = judged(100, 89);
         assert_eq!(
-            check.missing(instants).expect("too little"),
-            "90% of the goodput before the first fault, 100.000 acknowledgements per second: the last \
-             2000.000 ms of the recovery had 89.000"
+            check.missing(instants).expect("goodput is below the threshold"),
+            "goodput did not return to 90% of its rate before the first fault (100.000 \
+             acknowledgements per second): the last 2000.000 ms of the recovery had 89.000 per \
+             second"
         );
     }
 
     #[test]
-    fn without_a_calm_a_fault_or_a_recovery_there_is_nothing_to_compare() {
+    fn comparison_requires_baseline_fault_and_recovery() {
         let (mut check, instants) = judged(9, 1);
         assert_eq!(check.goodput(instants), None, "18 acknowledgements");
         check.calm = 20;

@@ -1,20 +1,20 @@
-//! Measures: what clients experienced. The latency of a write (put, delete, compare and set, a batch that
-//! is produced or streamed) runs from the request to its acknowledgement, retries included, that of a
-//! read (get, range, a batch that is consumed) to its answer; quantiles are exact (nearest rank) over all
-//! acknowledged operations of all clients. Throughput is acknowledgements per second from the beginning
-//! of the load to its end.
+//! Metrics of clients. The latency of a write (put, delete, compare-and-set, or a produced or
+//! streamed batch) runs from the request to its acknowledgement, including retries. The latency of
+//! a read (get, range, or a consumed batch) runs to its response. Quantiles are exact (nearest
+//! rank) over the acknowledged operations of all clients. Throughput is acknowledgements per second
+//! over the load phase.
 //!
-//! How writes slow down as the load goes on is told by quarters: the acknowledged writes, in the
-//! order of their acknowledgements, are cut into four equal parts, and each has its mean. An
-//! operation without an outcome counts only in `unfinished`, and reading back counts nowhere. With
-//! no acknowledged write, or read, there are no quantiles of it; with fewer than four writes there
-//! are no quarters.
+//! To show whether writes slow down over time, the acknowledged writes are split into four equal
+//! quarters in order of acknowledgement, and the mean of each is reported. An operation without an
+//! outcome counts only in `unfinished`, and the read-back is not counted at all. Write or read
+//! quantiles require at least one acknowledged write or read, and quarters require four writes.
 //!
-//! What users feel of an outage is `no_ack_max`: the longest time in which writes were asked for and
-//! nobody's was acknowledged. It runs from the first request since the last acknowledgement, through
-//! failures and the pauses after them, to the next acknowledgement. If none comes it runs to the end of
-//! the load, or to the last failure if nobody asked again. Time in which nobody wanted anything does
-//! not count. A record counts as requested from the moment it is submitted to its producer.
+//! `no_ack_max` is the longest outage as users see it: the longest time in which writes were
+//! requested and none was acknowledged. It runs from the first request after the previous
+//! acknowledgement, through failures and the pauses after them, to the next acknowledgement. If
+//! there is none, it runs to the end of the load phase, or to the last failure if no client tried
+//! again. Time without any demand does not count. A record counts as requested from the moment it
+//! is submitted to its producer.
 
 use std::collections::BTreeMap;
 
@@ -29,17 +29,18 @@ use crate::common::word::{measured, plain};
 use crate::optional::producer::{self, ProducerEvent};
 
 pub const WORD: CheckWord = measured(
-    "measures what clients see: write_p50, write_p99, write_max, write_mean, read_p50, read_p99, \
-     latencies from request to acknowledgement; write_q1_mean, write_q2_mean, write_q3_mean, \
-     write_q4_mean, mean latencies of the four quarters of the acknowledged writes, in their \
-     order; write_slowdown, the last mean over the first; throughput, acks per second of load; \
-     request_rate, operations that ended, however they did, per second; acks, failures, unknowns and \
-     unfinished, operations by outcome; writes_failed, writes that failed or whose outcome is \
-     unknown; no_ack_max, the longest time without an acknowledged write while clients asked",
+    "measures clients: write_p50, write_p99, write_max, write_mean, read_p50, read_p99 (latency \
+     from request to acknowledgement); write_q1_mean, write_q2_mean, write_q3_mean, \
+     write_q4_mean (mean latency of each consecutive quarter of the acknowledged writes); \
+     write_slowdown (write_q4_mean / write_q1_mean); throughput (acknowledgements per second of \
+     load); request_rate (operations completed per second, with any outcome); acks, failures, \
+     unknowns, unfinished (operations by outcome); writes_failed (writes that failed or have an \
+     unknown outcome); no_ack_max (longest time in which writes were requested and none was \
+     acknowledged)",
     plain::<Latency>,
 );
 
-/// What an operation that is timed does.
+/// The kind of an operation whose latency is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Write,
@@ -58,31 +59,32 @@ impl Kind {
 
 #[derive(Default)]
 struct Latency {
-    /// Operations under way: what they do, if they are timed, and when they began, by (client's host, op).
+    /// The kind (if timed) and start time of each operation in flight, by (client's host, operation
+    /// number).
     open: BTreeMap<(usize, u64), (Option<Kind>, Time)>,
-    /// Latencies in the order of acknowledgements.
+    /// Write latencies, in order of acknowledgement.
     writes: Vec<Time>,
     reads: Vec<Time>,
     acks: u64,
     failures: u64,
     unknowns: u64,
-    /// Writes among those two.
+    /// The number of writes among `failures` and `unknowns`.
     writes_failed: u64,
     outage: Outage,
     began: Option<Time>,
     ended: Option<Time>,
 }
 
-/// Times in which writes were asked for and none was acknowledged.
+/// Tracks the longest period in which writes were requested and none was acknowledged.
 #[derive(Default)]
 struct Outage {
-    /// Writes without outcome.
+    /// The number of writes in flight.
     open: u64,
     /// Records in producers' queues, which are not yet part of a write.
     queued: u64,
-    /// Since when somebody waits, or would still, had he not been refused.
+    /// The start of the current outage. A failed write does not end an outage.
     since: Option<Time>,
-    /// When the last write ended, however it did.
+    /// The time at which the last write completed, with any outcome.
     returned: Time,
     longest: Option<Time>,
 }
@@ -115,27 +117,29 @@ impl Outage {
         }
     }
 
-    /// The longest up to a moment, the one that lasts included; `None` if nobody asked.
+    /// Returns the longest outage up to time `at`, including the current one, or `None` if no write
+    /// was requested.
     fn until(&self, at: Time) -> Option<Time> {
         let at = if self.waits() { at } else { self.returned };
         self.longest.max(self.since.map(|since| at.saturating_sub(since)))
     }
 }
 
-/// The mean of some samples; `None` of none.
+/// Returns the mean of `samples`, or `None` if it is empty.
 fn mean(samples: &[Time]) -> Option<Time> {
     let sum: u128 = samples.iter().map(|ns| u128::from(*ns)).sum();
     let mean = sum.checked_div(samples.len() as u128)?;
     Some(u64::try_from(mean).unwrap_or(u64::MAX))
 }
 
-/// The means of four consecutive parts of equal size.
+/// Returns the means of four consecutive parts of equal size.
 fn quarters(samples: &[Time]) -> Option<[Time; 4]> {
     let part = |i: usize| &samples[samples.len() * i / 4..samples.len() * (i + 1) / 4];
     Some([mean(part(0))?, mean(part(1))?, mean(part(2))?, mean(part(3))?])
 }
 
-/// The quarters as measures, and the last over the first in thousandths.
+/// Returns the mean of each quarter as a metric, and the ratio of the last to the first in
+/// thousandths.
 fn trend(samples: &[Time]) -> Vec<Measure> {
     let Some(means) = quarters(samples) else { return Vec::new() };
     let names = ["write_q1_mean", "write_q2_mean", "write_q3_mean", "write_q4_mean"];
@@ -260,11 +264,11 @@ mod tests {
             (Some(2), Some(1), Some(1))
         );
         assert_eq!((value("writes_failed"), value("write_mean")), (Some(2), Some(90)));
-        assert_eq!(value("throughput"), Some(4000), "two in half a second");
+        assert_eq!(value("throughput"), Some(4000), "two acknowledgements in half a second");
     }
 
     #[test]
-    fn reads_and_writes_are_kept_apart() {
+    fn reads_and_writes_are_measured_separately() {
         let mut check = Latency::default();
         let kinds = ["put", "delete", "cas", "get", "range", "transfer"];
         for (op, kind) in (1..).zip(kinds) {
@@ -280,8 +284,8 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_lasts_from_the_first_request_to_the_next_acknowledgement() {
-        // When it is asked for, when it ends, and how.
+    fn outage_lasts_from_first_request_to_next_ack() {
+        // `op` takes a write's start time, end time and outcome.
         let mut check = Latency { began: Some(0), ..Latency::default() };
         let mut op = |asked, ended, end| {
             check.asks(asked, (9, asked), "put");
@@ -289,33 +293,33 @@ mod tests {
             value(&check, "no_ack_max")
         };
         assert_eq!(op(100, 130, OpEnd::Ok), Some(30));
-        assert_eq!(op(500, 520, OpEnd::Ok), Some(30), "nobody asked for anything in between");
+        assert_eq!(op(500, 520, OpEnd::Ok), Some(30), "no write was requested in between");
         op(600, 601, OpEnd::Fail);
         op(650, 670, OpEnd::Unknown);
-        assert_eq!(op(700, 710, OpEnd::Ok), Some(110), "who was refused still wants it");
+        assert_eq!(op(700, 710, OpEnd::Ok), Some(110), "failed writes do not end the outage");
         check.asks(1_000, (9, 1), "put");
         check.asks(1_010, (9, 2), "put");
         check.returns(1_020, (9, 2), OpEnd::Ok);
         check.ended = Some(1_200);
-        assert_eq!(value(&check, "no_ack_max"), Some(180), "one still waits as the load ends");
+        assert_eq!(value(&check, "no_ack_max"), Some(180), "a write is pending when the load ends");
         assert_eq!(value(&Latency::default(), "no_ack_max"), None);
     }
 
     #[test]
-    fn an_outage_ends_with_the_last_who_asked() {
+    fn outage_ends_at_last_failure_without_a_retry() {
         let mut check = Latency { began: Some(0), ..Latency::default() };
         check.asks(100, (9, 1), "put");
         check.returns(140, (9, 1), OpEnd::Fail);
         check.asks(150, (9, 2), "get");
         check.returns(900, (9, 2), OpEnd::Ok);
         check.ended = Some(1_000);
-        assert_eq!(value(&check, "no_ack_max"), Some(40), "readers go on, and no writer does");
+        assert_eq!(value(&check, "no_ack_max"), Some(40), "reads do not extend the outage");
         check.asks(700, (9, 3), "put");
-        assert_eq!(value(&check, "no_ack_max"), Some(900), "one who asks again still waits");
+        assert_eq!(value(&check, "no_ack_max"), Some(900), "a retry extends the outage");
     }
 
     #[test]
-    fn records_in_a_queue_are_waiting() {
+    fn queued_records_count_as_pending_writes() {
         let mut outage = Outage::default();
         outage.enqueue(100, 5);
         outage.dequeue(2);
@@ -329,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_without_an_outcome_is_unfinished() {
+    fn operation_without_outcome_is_unfinished() {
         let mut check = Latency::default();
         for (op, kind) in (1..).zip(["put", "get", "change"]) {
             check.asks(0, (9, op), kind);
@@ -339,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn quarters_tell_how_writes_slow_down() {
+    fn quarters_show_write_slowdown() {
         assert_eq!(quarters(&[10, 20, 30, 40, 50, 60, 70, 80]), Some([15, 35, 55, 75]));
         assert_eq!(quarters(&[1, 2, 3, 4, 5]), Some([1, 2, 3, 4]));
         assert_eq!(quarters(&[1, 2, 3]), None);
@@ -349,13 +353,13 @@ mod tests {
     }
 
     #[test]
-    fn without_a_write_there_is_no_latency() {
+    fn no_latency_metrics_without_operations() {
         let all = Latency::default().all(5);
         assert!(all.iter().all(|m| !m.name.starts_with("write_") && !m.name.starts_with("read_")));
     }
 
     #[test]
-    fn every_measure_is_explained() {
+    fn description_names_every_metric() {
         let mut check = Latency { writes: vec![1; 8], reads: vec![1], ..Latency::default() };
         check.outage.asks(1);
         assert_eq!(check.all(9).len(), 19);

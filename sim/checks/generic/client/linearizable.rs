@@ -1,16 +1,20 @@
-//! Each key behaves as if its operations took effect one after another, each at a moment between its
-//! request and its outcome. Puts, deletes, compare-and-sets and reads are judged, per key, once the run is
-//! over; a range is a read of each key that it tells of, and what is read back after the blackout is a
-//! read, too. An operation whose outcome nobody knows may take effect at any later time or never; one that a
-//! client repeats under its number is one operation.
+//! Each key behaves as if its operations took effect one at a time, each at some instant between
+//! its request and its response. Puts, deletes, compare-and-sets and reads are checked per key at
+//! the end of the run. A range query counts as a read of each key that it reports, and the
+//! read-back after the final fault also counts as reads. An operation with unknown outcome may take
+//! effect at any later time, or never. Retries with the same operation number count as one
+//! operation.
 //!
-//! A compare-and-set expects a version; what that was is known from the reads and writes that named it,
-//! else only its write is judged. One that did not match is recorded as failed, so it claims nothing.
-//! The search has a budget, spent on small keys first; over it the run is `unknown`. Left out: two keys
-//! of one range, which may be read at different moments here, and versions, which `read_fresh` looks
-//! at. Source: Herlihy and Wing, Linearizability (1990); the search is that of `judge`.
+//! A compare-and-set expects a version. The value of that version is taken from the reads and
+//! writes that reported it; if there are none, the compare-and-set is checked as a plain write. One
+//! that did not match is recorded as failed, so it constrains nothing. The search has a budget,
+//! which is spent on the keys with the fewest operations first. If it runs out, the run is
+//! `unknown`. Not checked: atomicity across the keys of one range query, and versions (see
+//! `read_fresh`). Source: Herlihy and Wing, Linearizability (1990). The search is implemented in
+//! `judge`.
 //!
-//! This file covers the clients of built-in nodes. For clients that talk to programs see `history`.
+//! This file covers the clients of built-in nodes. For the clients of unmodified programs, see
+//! `history`.
 
 use std::collections::BTreeMap;
 
@@ -23,18 +27,19 @@ use seed::registry::CheckWord;
 use crate::common::word::always;
 use crate::generic::client::history::{ByClient, Level};
 
-pub const WORD: CheckWord =
-    always("some order of the operations on a key explains every answer", |argument| {
-        ByClient::<Linearizable>::make(argument, Level::Linearizable)
-    });
+pub const WORD: CheckWord = always(
+    "for each key, some sequential order of its operations respects real time and explains \
+         every response",
+    |argument| ByClient::<Linearizable>::make(argument, Level::Linearizable),
+);
 
-/// Looks at a list of events that a run may cost: about half a second.
+/// The maximum number of search steps for one run, which take about half a second.
 const BUDGET: u64 = 5_000_000;
 
-/// A version and the value there, as reads tell.
+/// The result of a read: (version, value), or `None` if the key is missing.
 type Found = Option<(u64, u64)>;
 
-/// An operation under way.
+/// An operation in flight.
 struct Open {
     kind: &'static str,
     key: usize,
@@ -44,13 +49,14 @@ struct Open {
     found: Vec<(usize, Found)>,
 }
 
-/// What was asked for, as far as it can be said before the run is over.
+/// An operation's effect on one key. The version in a `Cas` is resolved to a value at the end of
+/// the run.
 #[derive(Clone, Copy)]
 enum Asked {
     Read(Option<u64>),
     Put(u64),
     Delete,
-    /// The version expected, and the value.
+    /// The expected version and the new value.
     Cas(u64, u64),
 }
 
@@ -60,21 +66,21 @@ struct Told {
     op: u64,
     asked: Asked,
     call: i64,
-    /// Nobody knows the outcome without one.
+    /// The logical time of the response, or `None` if the outcome is unknown.
     ret: Option<i64>,
 }
 
 #[derive(Default)]
 struct Linearizable {
-    /// Events of clients so far.
+    /// The logical clock, which advances with every client event.
     at: i64,
-    /// When the blackout began.
+    /// The logical time at which the final fault began.
     dark: i64,
     open: BTreeMap<(usize, u64), Open>,
-    /// The number of each key, under which everything else is kept.
+    /// The index of each key, by which the other fields refer to it.
     names: BTreeMap<String, usize>,
     keys: Vec<Vec<Told>>,
-    /// Which value each version of a key is.
+    /// The value of each (key, version).
     versions: BTreeMap<(usize, u64), u64>,
 }
 
@@ -110,7 +116,7 @@ impl Linearizable {
         }
     }
 
-    /// An operation that surely or perhaps took effect.
+    /// Records an operation that took effect, or may have.
     fn done(&mut self, (host, op): (usize, u64), open: Open, ret: Option<i64>) {
         let asked = match (open.kind, open.expects) {
             ("put", _) | ("cas", None) => Asked::Put(open.value),
@@ -135,7 +141,7 @@ impl Linearizable {
         }
     }
 
-    /// A key as `judge` takes it.
+    /// Converts the operations on one key to the input format of `judge`.
     fn part(&self, name: &str, key: usize) -> Part {
         let action = |asked: Asked| match asked {
             Asked::Read(found) => Action::Read(Some(found.map_or(Datum::Absent, value))),
@@ -163,7 +169,7 @@ impl Linearizable {
         for (by, open) in std::mem::take(&mut self.open) {
             self.done(by, open, None);
         }
-        // Keys that are soon done come first, so that one that is not takes nothing from the others.
+        // Check short histories first, so that a long one cannot use up their budget.
         let mut keys: Vec<(&String, usize)> = self.names.iter().map(|(n, k)| (n, *k)).collect();
         keys.sort_by_key(|(_, key)| self.keys[*key].len());
         let mut left = budget;
@@ -175,7 +181,11 @@ impl Linearizable {
                 Ruling::Violated => return Conclusion::Violated(finding(&part, &name)),
                 Ruling::Unknown => {
                     left = 0;
-                    let why = format!("{key}: {} operations are too many to order", part.ops.len());
+                    let why = format!(
+                        "{key}: {} operations are too many to order; the linearizability search \
+                         ran out of budget",
+                        part.ops.len()
+                    );
                     undecided.get_or_insert(why);
                 }
             }
@@ -184,7 +194,7 @@ impl Linearizable {
     }
 }
 
-/// A value as messages name it: the client and the operation that wrote it.
+/// Converts a value to its name in messages: the client and the operation that wrote it.
 fn value(id: u64) -> Datum {
     match id {
         u64::MAX => Datum::Text("damaged".to_string()),
@@ -192,21 +202,21 @@ fn value(id: u64) -> Datum {
     }
 }
 
-/// What is wrong with a key.
+/// Describes why the history of one key is not linearizable.
 fn finding(part: &Part, name: &impl Fn(usize) -> String) -> Finding {
     let key = part.key.as_deref().unwrap_or("");
     let Some(failure) = judge::decide_all(std::slice::from_ref(part), BUDGET).failure else {
         return Finding {
             hosts: Vec::new(),
-            text: format!("no order explains the answers for {key}"),
+            text: format!("the history of {key} is not linearizable"),
         };
     };
     let op = &part.ops[failure.op];
     let host = op.client.as_deref().and_then(|c| c.parse().ok()).unwrap_or(0);
     let possible = judge::account(part, &failure).possible;
     let possible = match possible.as_slice() {
-        [] => "nothing explains it".to_string(),
-        some => format!("possible was {}", some[..some.len().min(4)].join(" or ")),
+        [] => "not linearizable in any order of the operations".to_string(),
+        some => format!("not linearizable, expected {}", some[..some.len().min(4)].join(" or ")),
     };
     let text = format!("{key}, op {} of {}: {}; {possible}", op.id, name(host), op.action);
     Finding::at(host, text)
@@ -265,7 +275,7 @@ impl Check for Linearizable {
 mod tests {
     use super::*;
 
-    /// Operations in turn: (client, op, kind, expected version, end, version, found).
+    /// Builds a history step by step and checks it.
     #[derive(Default)]
     struct Story(Linearizable);
 
@@ -282,7 +292,8 @@ mod tests {
         }
 
         fn expect(&mut self, client: usize, op: u64, version: u64) -> &mut Story {
-            self.0.open.get_mut(&(client, op)).expect("asked").expects = Some(version);
+            self.0.open.get_mut(&(client, op)).expect("the operation was invoked").expects =
+                Some(version);
             self
         }
 
@@ -293,7 +304,7 @@ mod tests {
         }
 
         fn find(&mut self, client: usize, op: u64, found: Found) -> &mut Story {
-            let open = self.0.open.get_mut(&(client, op)).expect("asked");
+            let open = self.0.open.get_mut(&(client, op)).expect("the operation was invoked");
             open.found.push((open.key, found));
             self.tell(client, op, OpEnd::Ok, 0)
         }
@@ -314,7 +325,7 @@ mod tests {
     const ONE: u64 = 1 << 32 | 1;
 
     #[test]
-    fn a_read_finds_the_last_write() {
+    fn read_must_return_last_write() {
         let mut story = Story::default();
         story.ask(1, 1, "put").tell(1, 1, OpEnd::Ok, 5);
         story.ask(2, 1, "get").find(2, 1, Some((5, ONE)));
@@ -325,12 +336,12 @@ mod tests {
         story.ask(1, 1, "put").tell(1, 1, OpEnd::Ok, 5);
         story.ask(1, 2, "delete").tell(1, 2, OpEnd::Ok, 6);
         story.ask(2, 2, "get").find(2, 2, Some((5, ONE)));
-        let text = "k, op 2 of c2: read -> \"1:1\"; possible was read -> absent";
+        let text = "k, op 2 of c2: read -> \"1:1\"; not linearizable, expected read -> absent";
         assert_eq!(story.ends(), Err(text.to_string()));
     }
 
     #[test]
-    fn what_nobody_knows_may_come_later_but_not_twice() {
+    fn unknown_write_may_take_effect_late_but_only_once() {
         let mut story = Story::default();
         story.ask(1, 1, "put").tell(1, 1, OpEnd::Unknown, 0);
         story.ask(2, 1, "put").tell(2, 1, OpEnd::Ok, 3);
@@ -343,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compare_and_set_replaces_what_it_expects() {
+    fn cas_succeeds_only_on_expected_version() {
         let blind = |expected: u64| {
             let mut story = Story::default();
             story.ask(1, 1, "put").tell(1, 1, OpEnd::Ok, 5);
@@ -357,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_is_asked_for_again_is_one() {
+    fn retried_operation_counts_once() {
         let mut story = Story::default();
         story.ask(1, 1, "put").ask(1, 1, "put").tell(1, 1, OpEnd::Ok, 5).tell(1, 1, OpEnd::Ok, 5);
         story.ask(2, 1, "get").find(2, 1, Some((5, ONE)));
@@ -366,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn over_the_budget_nothing_is_claimed_of_what_is_left() {
+    fn exhausted_budget_leaves_long_histories_undecided() {
         let long = || {
             let mut story = Story::default();
             for op in 1..=40 {
@@ -376,9 +387,11 @@ mod tests {
             story
         };
         assert_eq!(long().within(BUDGET), Conclusion::Holds);
-        let why = "k: 80 operations are too many to order".to_string();
+        let why =
+            "k: 80 operations are too many to order; the linearizability search ran out of budget"
+                .to_string();
         assert_eq!(long().within(400), Conclusion::Undecided(why));
-        // What is small is judged all the same, wherever its name stands.
+        // A key with a short history is still checked, wherever its name sorts.
         for small in ["a", "z"] {
             let mut story = long();
             story.ask_of(small, 1, 41, "put").tell(1, 41, OpEnd::Ok, 50);

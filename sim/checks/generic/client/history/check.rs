@@ -1,6 +1,6 @@
-//! The check of a [`ClientHistory`]: it hands the history to `judge` when the run is over, and turns the
-//! report into a conclusion and evidence. `acked_durable`, `linearizable`, `read_fresh` and `consistent` all
-//! use it for clients that talk to programs; they differ in their [`Level`].
+//! Checks a [`ClientHistory`]: passes it to `judge` at the end of the run, and converts the report
+//! to a conclusion and evidence. `acked_durable`, `linearizable`, `read_fresh` and `consistent` all
+//! use this for the clients of unmodified programs, each with its own [`Level`].
 
 use judge::Ruling;
 use judge::recorded::{Consistency, Dialect, Model, Options, Recording, Report};
@@ -15,7 +15,7 @@ use super::prepare::Prepared;
 use super::record::ClientHistory;
 use crate::common::word::none;
 
-/// The search steps that one history may cost: a few seconds.
+/// The maximum number of search steps for one history, which take a few seconds.
 const BUDGET: u64 = 50_000_000;
 
 pub(crate) struct HistoryCheck {
@@ -24,7 +24,7 @@ pub(crate) struct HistoryCheck {
     model: Option<Model>,
     /// Whether the scenario has this check only as its node's default.
     is_default: bool,
-    /// The first key that a built-in client gave up reading back, and its host.
+    /// The host and key of the first read-back that a built-in client abandoned.
     unreadable: Option<(usize, String)>,
     pub(super) evidence: Evidence,
 }
@@ -49,7 +49,7 @@ impl HistoryCheck {
         options.consistency = self.level.consistency();
         options.budget = BUDGET;
         recording.judge(&options).or_else(|why| {
-            // Kafka's model has its own anomalies in the place of linearizability.
+            // The Kafka model checks its own anomalies instead of linearizability.
             options.consistency = None;
             let usual =
                 recording.judge(&options).ok().filter(|_| self.level == Level::Linearizable);
@@ -57,7 +57,8 @@ impl HistoryCheck {
         })
     }
 
-    /// Judges the history and fills in the evidence. `is_overdue`: the cluster never came back.
+    /// Checks the history and fills in the evidence. `is_overdue` means that the cluster never
+    /// recovered.
     pub(super) fn judge(
         &mut self,
         host_name: &dyn Fn(usize) -> String,
@@ -73,7 +74,7 @@ impl HistoryCheck {
                 let advice =
                     "; for a system that does not promise fresh reads, use --allow-stale-reads";
                 let advice = if why.contains("not checked for being") { advice } else { "" };
-                let text = format!("the clients' history cannot be judged: {why}{advice}");
+                let text = format!("the clients' history cannot be checked: {why}{advice}");
                 self.evidence = Evidence::default().mistake(MistakeKind::ClientOutput, text);
                 return Conclusion::Holds;
             }
@@ -171,7 +172,7 @@ fn never_read(narrator: &Narrator<'_>, report: &Report, write: usize) -> String 
     )
 }
 
-/// Why a history without a violation is no pass either.
+/// Returns the reason why a history without a violation still cannot pass, if there is one.
 fn undecided(narrator: &Narrator<'_>, report: &Report) -> Option<String> {
     let prepared = narrator.prepared;
     if let Some(read) = prepared.unexcused {
@@ -184,7 +185,8 @@ fn undecided(narrator: &Narrator<'_>, report: &Report) -> Option<String> {
         ));
     }
     let checked_something = report.counts.writes_acknowledged + report.counts.reads > 0;
-    // The first note says what was checked for; any others say what was in the way.
+    // The first note names the property that was checked. Any others explain what prevented a
+    // verdict.
     let why = match report.notes.get(1..) {
         Some(remarks @ [_, ..]) => remarks.join("; "),
         _ => "use more keys, fewer concurrent clients, or values that are each written once"
@@ -196,12 +198,12 @@ fn undecided(narrator: &Narrator<'_>, report: &Report) -> Option<String> {
         .then(|| format!("the history of {operations} operations could not be decided: {why}"))
 }
 
-/// Looks a setting's value up among `judge`'s names.
+/// Looks up the value of the setting `key` among the names that `judge` defines.
 fn named<T: Copy>(all: &[(&str, T)], key: &str, word: Option<&str>) -> Result<Option<T>, String> {
     let Some(word) = word else { return Ok(None) };
     let words: Vec<&str> = all.iter().map(|(word, _)| *word).collect();
     let found = all.iter().find(|(known, _)| *known == word).map(|(_, value)| Some(*value));
-    found.ok_or_else(|| format!("there is no {key} `{word}`; choose one of {}", words.join(", ")))
+    found.ok_or_else(|| format!("unknown {key} `{word}`; choose one of {}", words.join(", ")))
 }
 
 impl Check for HistoryCheck {
@@ -214,11 +216,11 @@ impl Check for HistoryCheck {
             *consistency = named(Consistency::ALL, "consistency", settings.consistency.as_deref())?;
             if *consistency == Some(Consistency::Durable) {
                 return Err(
-                    "durability is the check `acked_durable`; add it to `always`".to_string()
+                    "durability is checked by `acked_durable`; add it to `always`".to_string()
                 );
             }
         }
-        // An empty history shows whether the model has this consistency.
+        // Checking an empty history reveals whether the model supports this consistency level.
         self.model.map_or(Ok(()), |_| self.report(&self.history.prepare(false)).map(drop))
     }
 
@@ -237,7 +239,7 @@ impl Check for HistoryCheck {
 
     fn evidence(&self, view: &View<'_>) -> Evidence {
         let evidence = self.evidence.clone();
-        // The final fault restarts a server that hangs, so the read-back does not show it.
+        // The final fault restarts a hung server, so the read-back would not reveal the hang.
         let stalled =
             view.instants().load_ended.and_then(|ended| self.history.stalled_since(ended));
         if let Some(since) = stalled.filter(|_| !view.faults_had_effect() && !self.is_default) {
@@ -255,15 +257,16 @@ impl Check for HistoryCheck {
     }
 }
 
-/// One check word for two kinds of clients. Clients of built-in nodes know the version of each value, and
-/// `versioned` checks them as the run goes. The history of the other clients goes to `judge`.
+/// One check for two kinds of clients. Clients of built-in nodes know the version of each value,
+/// and `versioned` checks them during the run. The history of all other clients is passed to
+/// `judge`.
 pub(crate) struct ByClient<V> {
     versioned: V,
     judged: HistoryCheck,
 }
 
 impl<V: Check + Default + 'static> ByClient<V> {
-    /// Makes the check, which takes no argument.
+    /// Creates the check, which takes no argument.
     pub(crate) fn make(argument: Option<&str>, level: Level) -> Result<Box<dyn Check>, String> {
         none(argument)?;
         Ok(Box::new(ByClient { versioned: V::default(), judged: HistoryCheck::new(level) }))

@@ -1,7 +1,8 @@
-//! States a violation in the clients' terms: their keys and values, their hosts, and virtual times.
+//! Describes a violation in the clients' terms: their keys and values, their hosts, and virtual
+//! times.
 //!
-//! A sentence starts with the kind of violation and has its details after a semicolon, because sweeps group
-//! failures by the text before the semicolon.
+//! Each text starts with the kind of violation and has its details after a semicolon, because
+//! sweeps group failures by the text before the semicolon.
 
 use judge::Datum;
 use judge::recorded::{Report, Violation};
@@ -23,21 +24,21 @@ pub(super) struct Narrator<'a> {
     pub host_name: &'a dyn Fn(usize) -> String,
 }
 
-/// A violation for people.
+/// A human-readable description of a violation.
 pub(super) struct Explanation {
     pub text: String,
-    /// The host of the blamed operation first.
+    /// The hosts involved, starting with the host of the blamed operation.
     pub hosts: Vec<usize>,
     pub operations: Vec<evidence::Operation>,
 }
 
-/// Virtual time as `2.301 s`.
+/// Formats a virtual time as `2.301 s`.
 pub(super) fn seconds(ns: Time) -> String {
     format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
 }
 
 impl Narrator<'_> {
-    /// `c1's write "k" = 1 at 2.301 s`, by the time of its completion.
+    /// Describes an operation with its completion time, as in `c1's write "k" = 1 at 2.301 s`.
     pub(super) fn phrase(&self, index: usize) -> String {
         let operation = &self.prepared.operations[index];
         let at = operation.completed.unwrap_or(operation.invoked);
@@ -45,12 +46,12 @@ impl Narrator<'_> {
         format!("{}'s {text} at {}", (self.host_name)(self.host(index)), seconds(at.at_ns))
     }
 
-    /// The operation whose event has this `:index`.
+    /// Returns the operation whose event has the given `:index`.
     pub(super) fn operation_at(&self, index: i64) -> Option<usize> {
         Some(self.prepared.entries.get(usize::try_from(index).ok()?)?.0)
     }
 
-    /// The operation whose result cannot be explained.
+    /// Returns the operation whose result cannot be explained.
     pub(super) fn blamed(&self, violation: &Violation) -> usize {
         let failing =
             violation.around.iter().find(|bar| bar.failing).map(|bar| bar.id.parse().ok());
@@ -97,11 +98,12 @@ impl Narrator<'_> {
         let lines: Vec<String> = violation.lines.iter().map(name_operation).collect();
         let text = format!("{}; {}: {}", headline(&kind), self.phrase(blamed), lines.join("; "));
         let around: Vec<usize> = violation.around.iter().filter_map(|bar| named(&bar.id)).collect();
-        // The judge's own lines refer to operations by their `:index`.
+        // The lines from `judge` refer to operations by their `:index`.
         self.explanation(text, blamed, &around, !violation.anomalies.is_empty())
     }
 
-    /// If one read of a register shows the violation by itself: its kind, details, and the writes involved.
+    /// If a single register read proves the violation, returns the kind of violation, its details
+    /// and the writes involved.
     fn bad_read(&self, blamed: usize) -> Option<(&'static str, String, Vec<usize>)> {
         let operations = &self.prepared.operations;
         let read = &operations[blamed];
@@ -156,7 +158,8 @@ impl Narrator<'_> {
         Some((STALE_READ, details, related))
     }
 
-    /// The sentence with the operations behind it. `numbered` puts each one's `:index` before it.
+    /// Combines `text` with the operations involved. If `numbered` is set, each operation is
+    /// prefixed with its `:index`.
     pub(super) fn explanation(
         &self,
         text: String,
@@ -196,7 +199,7 @@ impl Narrator<'_> {
     }
 }
 
-/// Advice for a value that probably stands for a missing key.
+/// Returns advice if `value` probably stands for a missing key, and an empty string otherwise.
 pub(super) fn hint(value: &Datum) -> &'static str {
     if looks_like_null(value) { " (if the key is missing, the client must print null)" } else { "" }
 }

@@ -2,14 +2,14 @@
 
 use judge::recorded::Consistency;
 
-/// What the history has to satisfy.
+/// The property that a history must satisfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Level {
     /// The final reads reflect every acknowledged write.
     Durable,
-    /// Linearizability; of transactions, strict serializability.
+    /// Linearizability, or strict serializability for transactions.
     Linearizable,
-    /// `check.consistency`, or else what the model is usually checked for.
+    /// The level in `check.consistency`, or the model's default if that is not set.
     Configured(Option<Consistency>),
 }
 

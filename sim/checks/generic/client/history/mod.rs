@@ -1,6 +1,6 @@
-//! The history of clients that talk to programs. `record` collects it, `prepare` turns it into the events
-//! that `judge` reads, `check` asks `judge` for a verdict, and `explain` states a violation in the clients'
-//! own terms.
+//! The history of the clients of unmodified programs. `record` collects it, `prepare` converts it
+//! to the events that `judge` reads, `check` gets a verdict from `judge`, and `explain` describes a
+//! violation in the clients' terms.
 
 mod check;
 mod explain;

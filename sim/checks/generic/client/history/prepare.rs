@@ -1,9 +1,10 @@
-//! Turns a [`ClientHistory`] into the events of a Jepsen history. Two rules keep the result free of false
-//! alarms:
+//! Converts a [`ClientHistory`] to the events of a Jepsen history. Two rules prevent false
+//! positives:
 //!
-//! - A key that no client wrote may hold anything, so its reads are left out.
-//! - A client that reports writes after the fact cannot report the one that was in flight when it failed or
-//!   was killed. Each such run excuses one value that was read and never reported, by way of an `info` write.
+//! - A key that no client wrote may hold anything, so its reads are omitted.
+//! - A client that reports writes only on completion cannot report the write that was in flight
+//!   when it failed or was killed. Each such client run excuses one value that was read but never
+//!   reported, by adding a synthetic `info` write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,17 +18,17 @@ use super::record::{ClientHistory, Instant, Operation};
 
 /// A history that is ready for `judge`.
 pub(super) struct Prepared {
-    /// The operations that are judged, followed by the writes that excuse unreported values.
+    /// The operations to check, followed by the synthetic writes that excuse unreported values.
     pub operations: Vec<Operation>,
     /// The events in order, each with the index of its operation. An event's `:index` is its position.
     pub entries: Vec<(usize, Entry)>,
-    /// How many of the last operations are excuses.
+    /// The number of synthetic writes at the end of `operations`.
     pub excused: usize,
-    /// The first read of an unreported value that the failed runs before it do not account for.
+    /// The first read of an unreported value that earlier failed client runs do not account for.
     pub unexcused: Option<usize>,
 }
 
-/// The value that a write, a compare-and-set or a delete leaves in its key.
+/// Returns the value that a write, compare-and-set or delete stores in its key.
 pub(super) fn written(request: &Request) -> Option<&Datum> {
     match (request.f.as_str(), &request.input) {
         ("write" | "put", value) => Some(value),
@@ -37,7 +38,8 @@ pub(super) fn written(request: &Request) -> Option<&Datum> {
     }
 }
 
-/// The value that an operation found in its key: a read's result, or what a successful cas expected.
+/// Returns the value that an operation found in its key: a read's result, or a successful cas's
+/// expected value.
 pub(super) fn observed(operation: &Operation) -> Option<&Datum> {
     match (&operation.request.input, operation.kind) {
         (_, Kind::Ok) if is_register_read(&operation.request) => Some(&operation.output),
@@ -50,13 +52,13 @@ pub(super) fn observed(operation: &Operation) -> Option<&Datum> {
     }
 }
 
-/// Whether it is a write, a delete or a cas that may have changed its key.
+/// Whether the operation is a write, delete or cas that may have changed its key.
 pub(super) fn may_have_written(operation: &Operation) -> bool {
     let has_failed = operation.kind == Kind::Fail || operation.output == Datum::Bool(false);
     written(&operation.request).is_some() && !has_failed
 }
 
-/// Whether a value is what clients commonly print, by mistake, for a missing key.
+/// Whether `value` is a string that clients commonly print by mistake for a missing key.
 pub(super) fn looks_like_null(value: &Datum) -> bool {
     let spellings = ["", "nil", "(nil)", "None", "null", "undefined"];
     matches!(value, Datum::Text(text) if spellings.contains(&text.as_str()))
@@ -72,14 +74,14 @@ pub(super) fn are_registers(operations: &[Operation]) -> bool {
 }
 
 impl ClientHistory {
-    /// The history as it is judged, one map of EDN for each event, with the time of each.
+    /// Returns the history as it is checked: one EDN map per event, with the event's time.
     pub(crate) fn edn(&self) -> Vec<(Time, String)> {
         let entries = self.prepare(false).entries;
         entries.iter().map(|(_, entry)| (entry.time_ns.unwrap_or_default(), entry.edn())).collect()
     }
 
-    /// `for_durability` also leaves out final reads that follow a final write, which say nothing of what
-    /// survived the final fault.
+    /// Builds the history for `judge`. With `for_durability`, it also omits final reads that follow
+    /// a final write, because they do not show what survived the final fault.
     pub(super) fn prepare(&self, for_durability: bool) -> Prepared {
         let operations = self.operations.clone();
         let mut prepared =
@@ -115,7 +117,8 @@ impl ClientHistory {
         });
     }
 
-    /// The runs during the load that failed or were killed, with their starts.
+    /// Returns the index and start of each client run that failed or was killed during the load
+    /// phase.
     fn failed_runs(&self) -> Vec<(usize, Instant)> {
         let failed = self
             .runs
@@ -125,8 +128,9 @@ impl ClientHistory {
         failed.map(|(index, run)| (index, run.started)).collect()
     }
 
-    /// Whether a write that a failed run never reported could explain this operation's result, although no
-    /// value shows it: the key's values repeat, the key may have been deleted, or a cas did not swap.
+    /// Whether an unreported write from a failed client run could explain the operation's result
+    /// without showing up as an unknown value. That is possible if the key's values repeat, the key
+    /// may have been deleted, or a cas did not swap.
     pub(super) fn may_have_met_unreported_write(&self, operation: &Operation) -> bool {
         let is_earlier =
             |(run, at): &(usize, Instant)| *run != operation.run && Some(*at) < operation.completed;
@@ -161,7 +165,8 @@ impl ClientHistory {
             if excuses.len() >= available || looks_like_null(value) {
                 prepared.unexcused.get_or_insert(read);
             }
-            // Which run wrote which value is unknown, so every excuse starts with the earliest.
+            // It is unknown which run wrote which value, so every synthetic write starts with the
+            // earliest failed run.
             let (run, invoked) = failed_runs[0];
             let key = operation.request.key.clone();
             let mut request = Request::new("write", key, value.clone());
@@ -218,8 +223,8 @@ impl ClientHistory {
     }
 }
 
-/// Each value that was observed in a key and that no client reported writing there, with the operation that
-/// observed it first, in order of completion.
+/// Returns each value that was observed in a key without any client reporting a write of it, with
+/// the first operation that observed it, in order of completion.
 fn unreported_values(operations: &[Operation]) -> Vec<(usize, &Datum)> {
     let writes = operations.iter().filter(|op| may_have_written(op));
     let mut known: BTreeSet<_> =
@@ -233,8 +238,8 @@ fn unreported_values(operations: &[Operation]) -> Vec<(usize, &Datum)> {
     found
 }
 
-/// The Jepsen process of each operation. A process has one operation at a time and none after an `info`,
-/// and the names that clients give theirs are unique only within a run.
+/// Assigns a Jepsen process number to each operation. A process has one operation at a time and
+/// none after an `info`. The process names that clients print are unique only within a client run.
 fn processes(operations: &[Operation]) -> Vec<usize> {
     let mut live: BTreeMap<(usize, &str), usize> = BTreeMap::new();
     let mut count = 0;

@@ -11,7 +11,7 @@ use seed::Time;
 /// A position in the history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Instant {
-    /// The number of the event. It orders events that have the same virtual time.
+    /// The event's sequence number, which orders events that have the same virtual time.
     pub(super) sequence: u64,
     pub(super) at_ns: Time,
 }
@@ -22,7 +22,7 @@ pub(super) struct Run {
     pub(super) host: usize,
     pub(super) started: Instant,
     pub(super) is_final: bool,
-    /// `None` if it was killed.
+    /// `None` if the command was killed.
     pub(super) exit_code: Option<i32>,
 }
 
@@ -31,17 +31,18 @@ pub(super) struct Operation {
     /// An index into the history's runs.
     pub(super) run: usize,
     pub(super) request: Arc<Request>,
-    /// `Info` while it is open.
+    /// The outcome. `Info` while the operation is open.
     pub(super) kind: Kind,
     pub(super) output: Datum,
     pub(super) invoked: Instant,
     pub(super) completed: Option<Instant>,
-    /// Whether it was reported only on completion. Then `invoked` is the start of its run.
+    /// Whether the operation was reported only on completion. If so, `invoked` is the start of its
+    /// client run.
     pub(super) is_backdated: bool,
 }
 
 impl Operation {
-    /// Whether it certainly took effect before `later` did.
+    /// Whether this operation certainly took effect before `later`.
     pub(super) fn precedes(&self, later: &Operation) -> bool {
         let Some(completed) = self.completed.filter(|_| self.kind == Kind::Ok) else {
             return false;
@@ -50,7 +51,8 @@ impl Operation {
         completed < later.invoked || (same_chain && Some(completed) < later.completed)
     }
 
-    /// Backdated operations of one process on one key took effect in the order in which they were printed.
+    /// Returns the chain of a backdated operation: (run, process, key). The operations of one chain
+    /// took effect in the order in which they were printed.
     pub(super) fn chain(&self) -> Option<(usize, &str, &Option<Datum>)> {
         self.is_backdated.then(|| (self.run, self.request.process.as_str(), &self.request.key))
     }
@@ -61,12 +63,12 @@ impl Operation {
 pub(crate) struct ClientHistory {
     events: u64,
     pub(super) runs: Vec<Run>,
-    /// Each host's latest run.
+    /// The index of each host's latest client run.
     current_run: BTreeMap<usize, usize>,
     pub(super) operations: Vec<Operation>,
     /// Open operations by host and id.
     open: BTreeMap<(usize, u64), usize>,
-    /// Whether a line was rejected. The history is incomplete then, and cannot be judged.
+    /// Whether a line of client output was rejected. If so, the history cannot be checked.
     pub(super) is_incomplete: bool,
 }
 
@@ -119,10 +121,11 @@ impl ClientHistory {
         }
     }
 
-    /// When operations stopped succeeding, if they did for the whole second half of the load.
+    /// Returns the time at which operations stopped succeeding, if none succeeded in the second
+    /// half of the load phase.
     pub(super) fn stalled_since(&self, load_ended_ns: Time) -> Option<Time> {
         let load = self.operations.iter().filter(|op| !self.runs[op.run].is_final);
-        // Failure is an ordinary answer to a cas, a dequeue, a lock or a transaction.
+        // Failure is a normal response to a cas, a dequeue, a lock or a transaction.
         let is_plain =
             |op: &Operation| matches!(op.request.f.as_str(), "read" | "get" | "write" | "put");
         let is_answered =

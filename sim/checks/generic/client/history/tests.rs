@@ -1,6 +1,6 @@
-//! Histories built event by event, and what each level of the check concludes from them. Host numbers
-//! are those of the clients, `c1` and up. The same rules are tested end to end, with client programs, in
-//! `sim/tests/clients.rs`.
+//! Tests each level of the check on histories that are built event by event. Host numbers are
+//! client numbers, starting at `c1`. `sim/tests/clients.rs` tests the same rules end to end, with
+//! client programs.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use seed::evidence::MistakeKind;
 use super::check::HistoryCheck;
 use super::level::Level;
 
-/// Events of clients, one millisecond apart.
+/// A sequence of (host, client event) pairs, one millisecond apart.
 #[derive(Default)]
 struct Script(Vec<(usize, HistoryEvent)>);
 
@@ -71,7 +71,7 @@ impl Script {
         (check.judge(&|host| format!("c{host}"), false), check)
     }
 
-    /// "holds", or the text of the violation, or why it is undecided.
+    /// Returns "holds", the violation text, or the reason why the history is undecided.
     fn verdict(&self, level: Level) -> String {
         match self.check(level).0 {
             Conclusion::Holds => "holds".to_string(),
@@ -82,7 +82,7 @@ impl Script {
 }
 
 #[test]
-fn a_lost_write_is_named_with_its_key_value_host_and_time() {
+fn lost_write_is_reported_with_key_value_host_and_time() {
     let mut script = Script::default();
     script.start(1).wrote(1, 1).wrote(1, 2).wrote(1, 3).exit(1, 0).reads_back(Some(1));
     assert_eq!(
@@ -98,7 +98,7 @@ fn a_lost_write_is_named_with_its_key_value_host_and_time() {
 }
 
 #[test]
-fn lines_of_one_client_keep_their_order_and_others_may_be_late() {
+fn output_is_ordered_within_a_client_but_not_across_clients() {
     let mut own = Script::default();
     own.start(1).wrote(1, 1).wrote(1, 2).saw(1, Some(1));
     assert!(own.verdict(Level::Linearizable).starts_with("stale read; c1's write \"k\" = 2"));
@@ -148,7 +148,7 @@ fn each_failed_run_excuses_one_unreported_value() {
 }
 
 #[test]
-fn failed_attempts_at_reading_back_excuse_nothing() {
+fn failed_read_back_attempts_excuse_nothing() {
     let mut script = Script::default();
     script.start(1).wrote(1, 1).exit(1, 0);
     script.event(1, HistoryEvent::RunStarted { is_final: true }).exit(1, 1).reads_back(Some(7));
@@ -156,7 +156,7 @@ fn failed_attempts_at_reading_back_excuse_nothing() {
 }
 
 #[test]
-fn an_empty_string_for_a_missing_key_is_never_excused() {
+fn empty_string_for_missing_key_is_never_excused() {
     let mut script = Script::default();
     script.start(1).wrote(1, 1).exit(1, 1).event(1, HistoryEvent::RunStarted { is_final: true });
     let request = request("read", Datum::Absent);
@@ -169,7 +169,7 @@ fn an_empty_string_for_a_missing_key_is_never_excused() {
 }
 
 #[test]
-fn a_killed_run_may_have_written_a_value_again() {
+fn killed_run_may_have_rewritten_a_value() {
     for (exit_code, expected) in [(0, "acknowledged writes lost"), (1, "unknown")] {
         let mut script = Script::default();
         script.start(1).wrote(1, 0).wrote(1, 1).wrote(1, 0).exit(1, exit_code).reads_back(Some(1));
@@ -178,7 +178,7 @@ fn a_killed_run_may_have_written_a_value_again() {
 }
 
 #[test]
-fn a_cas_may_be_the_first_to_see_an_unreported_value() {
+fn cas_may_be_first_to_observe_unreported_value() {
     let mut script = Script::default();
     script.start(1).wrote(1, 1).exit(1, 1).start(1);
     let request = request("cas", Datum::List(vec![Datum::Int(2), Datum::Int(3)]));
@@ -187,7 +187,7 @@ fn a_cas_may_be_the_first_to_see_an_unreported_value() {
 }
 
 #[test]
-fn a_client_that_prints_invocations_gets_no_excuse() {
+fn client_that_prints_invocations_is_not_excused() {
     let mut script = Script::default();
     script.start(1).invoke(1, "write", Some(1)).complete(1, Kind::Ok, Datum::Absent).exit(1, 1);
     script.start(1).invoke(1, "read", None).complete(1, Kind::Ok, Datum::Int(7));
@@ -195,7 +195,7 @@ fn a_client_that_prints_invocations_gets_no_excuse() {
 }
 
 #[test]
-fn an_operation_that_is_open_when_its_client_dies_may_take_effect() {
+fn operation_open_at_client_death_may_take_effect() {
     for (kind, expected) in [(None, "holds"), (Some(Kind::Fail), "a failed write took effect")] {
         let mut script = Script::default();
         script.start(1).invoke(1, "write", Some(1));
@@ -206,7 +206,7 @@ fn an_operation_that_is_open_when_its_client_dies_may_take_effect() {
 }
 
 #[test]
-fn a_key_that_no_client_wrote_may_hold_anything_and_proves_nothing() {
+fn reads_of_unwritten_key_pass_vacuously() {
     let mut script = Script::default();
     script.start(1).saw(1, Some(7)).saw(1, Some(8)).exit(1, 0);
     let (conclusion, check) = script.check(Level::Linearizable);
@@ -214,7 +214,7 @@ fn a_key_that_no_client_wrote_may_hold_anything_and_proves_nothing() {
 }
 
 #[test]
-fn a_write_that_is_never_read_back_is_a_mistake() {
+fn write_that_is_never_read_back_is_a_mistake() {
     let mut script = Script::default();
     script.start(1).wrote(1, 1).exit(1, 0);
     let mistake = script.check(Level::Durable).1.evidence.mistake.unwrap();
@@ -224,7 +224,7 @@ fn a_write_that_is_never_read_back_is_a_mistake() {
 }
 
 #[test]
-fn a_key_that_is_rewritten_before_it_is_read_back_proves_nothing() {
+fn key_rewritten_before_read_back_does_not_count_as_read_back() {
     let mut script = Script::default();
     script.start(1).wrote(1, 1).exit(1, 0).event(1, HistoryEvent::RunStarted { is_final: true });
     script.wrote(1, 2).saw(1, Some(2));
@@ -233,7 +233,7 @@ fn a_key_that_is_rewritten_before_it_is_read_back_proves_nothing() {
 }
 
 #[test]
-fn the_configured_consistency_decides() {
+fn verdict_depends_on_configured_consistency() {
     let mut script = Script::default();
     let elements = |items: &[i64]| Datum::List(items.iter().copied().map(Datum::Int).collect());
     script.start(1).invoke(1, "add", Some(1)).complete(1, Kind::Ok, Datum::Absent);
@@ -245,10 +245,10 @@ fn the_configured_consistency_decides() {
 }
 
 proptest! {
-    /// Clients of a correct register print their lines late, by any amount. That is never an alarm, and the
-    /// history that `--keep-history` writes gets the same verdict from `judge`.
+    /// Clients of a correct register print their lines with arbitrary delays. That never causes a
+    /// violation, and `judge` gives the same verdict for the history that `--keep-history` writes.
     #[test]
-    fn late_lines_of_a_correct_register_are_no_alarm(
+    fn delayed_output_of_correct_register_is_not_a_violation(
         steps in prop::collection::vec((1usize..4, any::<bool>(), any::<bool>()), 1..60),
     ) {
         let mut script = Script::default();
