@@ -1,8 +1,9 @@
-//! The contract between the typed handles and the machine behind them.
+//! The interface between the typed handles and a real or simulated host.
 //!
-//! A backend is a completion queue: `submit` starts an operation and returns a ticket, `poll` asks for the
-//! outcome, `forget` is called when nobody waits any more. This shape costs no allocation per request
-//! in simulation, and it makes "after a crash nothing of the old boot acts" one comparison in one place.
+//! A backend is a completion queue. `submit` starts an operation and returns a ticket, `poll`
+//! checks for its result, and `forget` is called when the caller stops waiting. This design needs
+//! no allocation per request in simulation. It also lets a single comparison, in one place, disable
+//! all handles from before a crash.
 
 use std::any::Any;
 use std::future::Future;
@@ -16,27 +17,28 @@ use bytes::Bytes;
 
 use crate::{Addr, Chunks, Event, Mono, Wall, Work};
 
-/// Names one submitted operation.
+/// Identifies a submitted operation.
 pub type Ticket = u64;
-/// Names an open file.
+/// Identifies an open file.
 pub type FileId = u64;
-/// Names a connection end.
+/// Identifies one endpoint of a connection.
 pub type ConnId = u64;
-/// Names a listener.
+/// Identifies a listener.
 pub type ListenerId = u64;
-/// Names a thread of the host.
+/// Identifies a thread of the host.
 pub type ThreadId = u32;
-/// Names a spawned task.
+/// Identifies a spawned task.
 pub type TaskId = u64;
-/// Names a claim on memory.
+/// Identifies a memory reservation.
 pub type ClaimId = u64;
-/// A task as the backend takes it.
+/// A task's boxed future, as passed to [`Backend::spawn`].
 pub type BoxFuture = Pin<Box<dyn Future<Output = ()> + Send + 'static>>;
 
-/// What outlives a process in its machine's memory.
+/// State that survives a process restart in the host's memory.
 pub type Remains = Box<dyn Any + Send>;
 
-/// What an operation is for; devices share their time fairly between classes, and faults select by it.
+/// An I/O class, which labels the purpose of an operation. Devices share their time fairly between
+/// classes, and faults can target a class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Class(pub &'static str);
 
@@ -45,115 +47,121 @@ pub struct Class(pub &'static str);
 pub enum OpenMode {
     /// The file must exist.
     Existing,
-    /// An existing file is opened, a missing one is created empty.
+    /// Opens the file, creating it if it does not exist.
     CreateIfMissing,
-    /// An existing file is emptied, a missing one is created.
+    /// Truncates the file to zero length, or creates it if it does not exist.
     Fresh,
-    /// As `CreateIfMissing`, and nobody else has it open in this way: else `ResourceBusy`. The lock ends when
-    /// the last clone of the handle is dropped, or with the boot. Below `common/`, which is one folder for
-    /// all hosts if their machines are set up so, it excludes every host's.
+    /// Like `CreateIfMissing`, but also takes an exclusive advisory lock. Fails with `ResourceBusy`
+    /// if the lock is held. The lock is released when the last clone of the handle is dropped, or
+    /// when the boot ends. Locks under `common/` apply across hosts, provided that the hosts are
+    /// set up to share that directory.
     Locked,
 }
 
-/// What a connection promises.
+/// The delivery guarantees of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Style {
-    /// Frames arrive once and in order, or the connection breaks.
+    /// Messages arrive exactly once and in order, or the connection breaks.
     #[default]
     Stream,
-    /// Frames may be lost or overtake each other; they are never damaged or invented. `send` never waits:
-    /// what does not fit is dropped.
+    /// Messages may be lost or reordered, but are never corrupted or fabricated. `send` never
+    /// waits, and drops a message that does not fit in the send window.
     Datagram,
 }
 
-/// Why `try_send` did not take a frame.
+/// The reason why `try_send` rejected a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrySendError {
-    /// The window is full; the frame was not taken.
+    /// The send window is full. The message was not sent.
     Full,
     /// The connection is closed.
     Closed,
 }
 
-/// A request to the machine. The fields are those of the handle's method of the same name.
+/// A request to a backend. Each variant's fields are the arguments of the corresponding handle
+/// method.
 #[derive(Debug)]
 #[allow(missing_docs)]
 pub enum Op {
-    /// Completes at `until`, never before; `Done::Unit`.
+    /// Completes at `until`, never earlier. Returns `Done::Unit`.
     Sleep { until: Mono },
-    /// `Done::File`.
+    /// Opens a file. Returns `Done::File`.
     Open { path: String, mode: OpenMode },
-    /// Appends to the page cache; `Done::Number` is the offset at which `data` begins.
+    /// Appends to a file, in the page cache. Returns the offset at which `data` starts, as
+    /// `Done::Number`.
     Append { file: FileId, data: Chunks, class: Class },
-    /// Writes several extents as one operation; `Done::Unit`.
+    /// Writes several extents in one operation. Returns `Done::Unit`.
     WriteAt { file: FileId, extents: Vec<(u64, Chunks)>, class: Class },
-    /// `Done::Data`; short at the end of the file.
+    /// Reads from a file. Returns `Done::Data`, which is shorter than `len` at the end of the file.
     ReadAt { file: FileId, offset: u64, len: u64 },
-    /// What was written before is durable when this completes; `Done::Unit`.
+    /// Makes all earlier writes to the file durable (fsync). Returns `Done::Unit`.
     Sync { file: FileId, class: Class },
-    /// What was created, renamed or removed before is durable when this completes; `Done::Unit`.
+    /// Makes all earlier file creations, renames and removals durable. Returns `Done::Unit`.
     SyncDir,
-    /// Replaces `to` if it exists; `Done::Unit`. With a `/` at the end of both, all names that begin so.
+    /// Renames a file, replacing `to` if it exists. If both paths end in `/`, renames the whole
+    /// directory. Returns `Done::Unit`.
     Rename { from: String, to: String },
-    /// `Done::Unit`.
+    /// Removes a file. Returns `Done::Unit`.
     Remove { path: String },
-    /// `Done::Names`, sorted, of the files whose name starts with `prefix`.
+    /// Returns the sorted file names that start with `prefix`, as `Done::Names`.
     List { prefix: String },
-    /// Cuts or extends with zeroes; `Done::Unit`.
+    /// Truncates a file, or extends it with zeroes. Returns `Done::Unit`.
     Truncate { file: FileId, len: u64 },
-    /// `Done::Number` of bytes.
+    /// Returns the file's length in bytes, as `Done::Number`.
     Len { file: FileId },
-    /// `Done::Number` of free bytes.
+    /// Returns the free disk space in bytes, as `Done::Number`.
     Space,
-    /// `Done::Number` is the listener.
+    /// Starts listening. Returns the listener's id, as `Done::Number`.
     Listen { addr: Addr },
-    /// `Done::Conn`.
+    /// Accepts a connection. Returns `Done::Conn`.
     Accept { listener: ListenerId },
-    /// `Done::Conn`; an error of kind `TimedOut` after `within`, `ConnectionRefused` if nobody listens.
+    /// Connects to `addr`. Returns `Done::Conn`. Fails with `TimedOut` after `within`, or with
+    /// `ConnectionRefused` if there is no listener.
     Dial { addr: Addr, within: Duration, style: Style },
-    /// Completes when the window has room for the frame; `Done::Unit`.
+    /// Sends a message, and completes once it fits in the send window. Returns `Done::Unit`.
     Send { conn: ConnId, class: Class, frame: Chunks },
-    /// `Done::Frame`; `None` after an orderly close by the peer.
+    /// Receives a message. Returns `Done::Frame`, which is `None` after the peer has closed
+    /// gracefully.
     Recv { conn: ConnId },
-    /// Occupies thread and core for the price of `work`; `Done::Unit`.
+    /// Occupies the thread and a core for the CPU cost of `work`. Returns `Done::Unit`.
     Hold { thread: ThreadId, work: Work },
-    /// Holds the thread for the task that polls, until the ticket is forgotten. Completes only if the boot
-    /// ends while its caller parks.
+    /// Reserves the thread for the polling task until the ticket is forgotten. Completes only if
+    /// the boot ends while the caller is parked.
     Block { thread: ThreadId },
-    /// Completes when a graceful stop is asked for; `Done::Unit`.
+    /// Completes when a graceful shutdown is requested. Returns `Done::Unit`.
     Stopping,
-    /// Completes when the task has ended; `Done::Unit`.
+    /// Completes when the task has ended. Returns `Done::Unit`.
     Join { task: TaskId },
-    /// Collects what nobody claims; `Done::Unit`.
+    /// Garbage-collects all memory that is not reserved. Returns `Done::Unit`.
     Collect,
 }
 
-/// What an operation came to.
+/// The result of a successful operation.
 #[derive(Debug)]
 pub enum Done {
-    /// Nothing but success.
+    /// Success, without a value.
     Unit,
-    /// A number: an offset, a length, a listener.
+    /// An offset, a size or a listener id.
     Number(u64),
     /// An open file.
     File(FileId),
-    /// Bytes read.
+    /// The bytes that were read.
     Data(Chunks),
-    /// A frame, or the orderly end.
+    /// A received message, or `None` if the peer has closed gracefully.
     Frame(Option<Chunks>),
     /// File names.
     Names(Vec<String>),
-    /// A connection and the name of its other end.
+    /// A connection and the name of its peer.
     Conn(ConnId, String),
 }
 
-/// What an operation has answered, if that is what it was asked.
+/// Extracts the value of the expected [`Done`] variant, or returns an error for any other variant.
 macro_rules! answered {
     ($done:expr, $kind:ident($($part:ident),+) => $answer:expr) => {
         match $done {
             $crate::backend::Done::$kind($($part),+) => Ok($answer),
             other => {
-                let text = format!("the backend answered {other:?} to another question");
+                let text = format!("the backend returned {other:?}, which does not match the request");
                 Err(std::io::Error::other(text))
             }
         }
@@ -161,34 +169,35 @@ macro_rules! answered {
 }
 pub(crate) use answered;
 
-/// A request about memory, answered at once. The fields are those of the handle's method of the same name.
+/// A memory request, which completes immediately. Each variant's fields are the arguments of the
+/// corresponding handle method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum MemoryOp {
-    /// The answer is the claim.
+    /// Reserves memory. Returns the reservation's id.
     Claim { what: &'static str, bytes: u64 },
-    /// The answer means nothing.
+    /// Resizes a reservation. The return value is unused.
     Resize { claim: ClaimId, bytes: u64 },
-    /// The answer means nothing.
+    /// Releases a reservation. The return value is unused.
     Release { claim: ClaimId },
-    /// The answer means nothing.
+    /// Accounts for a short-lived allocation. The return value is unused.
     Allocate { what: &'static str, bytes: u64 },
-    /// The answer is how many bytes the process holds.
+    /// Returns the process's memory usage in bytes.
     Used,
 }
 
-/// How a connection end is given up.
+/// How to close one endpoint of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Close {
-    /// No more frames from this end; those sent before still arrive.
+    /// Closes the sending direction. Messages that were already sent still arrive.
     Half,
-    /// At once and in both directions; the peer sees a reset.
+    /// Closes both directions immediately. The peer sees a reset.
     Abort,
-    /// This end no longer reads.
+    /// Closes the receiving direction.
     Reader,
 }
 
-/// A machine. Implemented twice: `real`, and the simulated one in `kernel`.
+/// The implementation of a host. There are two: `real`, and the simulated one in `kernel`.
 pub trait Backend: Send + Sync + 'static {
     /// The host's name.
     fn name(&self) -> &str;
@@ -199,32 +208,32 @@ pub trait Backend: Send + Sync + 'static {
     fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
         self.submit(Op::ReadAt { file, offset, len })
     }
-    /// Asks for the outcome; the ticket is spent once it is ready.
+    /// Polls for an operation's result. The ticket is invalid once this has returned `Ready`.
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>>;
-    /// Nobody waits for this ticket any more.
+    /// Releases a ticket whose result is no longer awaited.
     fn forget(&self, ticket: Ticket);
-    /// The monotonic clock, which goes on while the machine sleeps.
+    /// The monotonic clock, which keeps running while the host is suspended.
     fn now(&self) -> Mono;
-    /// The clock by which sleeps are counted: the same without the time that the machine has slept.
+    /// The clock that timers use: monotonic time, excluding time spent suspended.
     fn awake(&self) -> Mono {
         self.now()
     }
     /// The wall clock.
     fn wall(&self) -> Wall;
-    /// The thread of that name.
+    /// Returns the id of the thread with this name.
     fn thread(&self, name: &'static str) -> ThreadId;
-    /// Whether a task that blocks its thread has to park it: true where it is one of the operating system,
-    /// false where `Op::Block` alone keeps the thread's other tasks from being polled.
+    /// Returns whether a task must park its thread in order to block it. True for OS threads. False
+    /// if `Op::Block` alone stops the thread's other tasks from being polled.
     fn parks(&self) -> bool;
     /// Starts a task on a thread.
     fn spawn(&self, thread: ThreadId, what: &'static str, task: BoxFuture) -> TaskId;
-    /// Ends a task; its future is dropped soon.
+    /// Cancels a task. Its future is dropped soon afterwards.
     fn cancel(&self, task: TaskId);
-    /// Sends without waiting.
+    /// Sends a message without waiting for space in the send window.
     fn try_send(&self, conn: ConnId, class: Class, frame: Chunks) -> Result<(), TrySendError>;
-    /// Gives up a connection end.
+    /// Closes one endpoint of a connection.
     fn close(&self, conn: ConnId, how: Close);
-    /// The connection is to break once the other machine has taken for so long nothing of what this end sent.
+    /// Makes the connection fail once the peer has accepted none of the sent data for `silence`.
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
         let _ = (conn, silence);
     }
@@ -232,30 +241,30 @@ pub trait Backend: Send + Sync + 'static {
     fn close_file(&self, file: FileId);
     /// Stops listening.
     fn close_listener(&self, listener: ListenerId);
-    /// The key of a random stream.
+    /// Derives the key that seeds a random stream.
     fn draw_key(&self, stream: &'static str, key: u64) -> [u8; 32];
-    /// Claims memory, gives it up, or asks how much is held; nothing happens once the boot is over. What
-    /// does not fit is an error of kind `OutOfMemory`.
+    /// Reserves or releases memory, or queries its usage. Has no effect after the boot has ended.
+    /// Fails with `OutOfMemory` if the request does not fit.
     fn memory(&self, op: MemoryOp) -> io::Result<u64>;
-    /// The same bytes, kept but once where the machine has them already.
+    /// Deduplicates `bytes`: returns an existing buffer with the same contents, if there is one.
     fn share(&self, bytes: Bytes) -> Bytes {
         bytes
     }
-    /// Records a fact.
+    /// Records an event.
     fn emit(&self, event: &dyn Event);
-    /// Keeps something in the machine's memory for the next boot; it goes with the power.
+    /// Stores a value in the host's memory for the next boot. A power loss discards it.
     fn leave(&self, remains: Remains) {
         drop(remains);
     }
-    /// Takes what the last boot left.
+    /// Takes the value that the previous boot stored with [`Backend::leave`].
     fn inherit(&self) -> Option<Remains> {
         None
     }
-    /// Whether a defect is planted.
+    /// Returns whether the named injected bug is enabled.
     fn planted(&self, plant: &'static str) -> bool;
 }
 
-/// How far an operation has come.
+/// The state of an operation's future.
 enum Progress {
     Fresh(Op),
     Submitted(Ticket),
@@ -289,13 +298,14 @@ impl Progress {
 pub struct OpFuture(Arc<dyn Backend>, Progress);
 
 impl OpFuture {
-    /// Submits at the first poll, so that a future that is never polled does nothing.
+    /// Creates a future that submits `op` on its first poll. A future that is never polled has no
+    /// effect.
     #[inline]
     pub fn new(backend: Arc<dyn Backend>, op: Op) -> OpFuture {
         OpFuture(backend, Progress::Fresh(op))
     }
 
-    /// Submits now, for operations whose order of submission matters.
+    /// Submits `op` immediately. Use this when the order of submission matters.
     #[inline]
     pub fn started(backend: Arc<dyn Backend>, op: Op) -> OpFuture {
         let ticket = backend.submit(op);
@@ -303,10 +313,10 @@ impl OpFuture {
     }
 }
 
-/// The same on a backend that is borrowed, which spares two atomic operations.
+/// Like [`OpFuture`], but borrows the backend, which saves two atomic operations.
 pub(crate) struct Asked<'a>(&'a Arc<dyn Backend>, Progress);
 
-/// Submits at the first poll.
+/// Returns a future that submits `op` on its first poll.
 #[inline]
 pub(crate) fn ask(backend: &Arc<dyn Backend>, op: Op) -> Asked<'_> {
     Asked(backend, Progress::Fresh(op))

@@ -1,31 +1,32 @@
-//! What a node offers to be measured: pieces of its own code whose price a profile lists, so that such a
-//! price can come from a machine instead of a guess. The node says what is done and over how many bytes;
-//! whoever measures brings a real host, repeats it and holds the clock.
+//! Microbenchmarks that a node provides for its own code, so that the CPU costs in a profile can be
+//! measured instead of guessed. The node defines the work and its sizes. The caller provides a real
+//! host, repeats the work and times it.
 //!
-//! Left out: what the work shares with others while it runs, caches above all; a piece is measured alone.
+//! Not modelled: contention with other work, especially for CPU caches. Each benchmark runs alone.
 
 use std::future::Future;
 use std::pin::Pin;
 
 use crate::Host;
 
-/// Does its piece so many times; the answer depends on all of them, so that none can be optimised away.
-/// To be awaited by a task of the thread `calibrate` of the host that prepared it.
+/// Runs a benchmark for the given number of iterations. The result depends on every iteration, so
+/// that none can be optimised away. Await it in a task on the `calibrate` thread of the host that
+/// prepared it.
 pub type Job = Box<dyn FnMut(u64) -> Pin<Box<dyn Future<Output = u64> + Send>> + Send>;
 
-/// A kind of work that can be measured.
+/// A microbenchmark for one kind of work.
 #[derive(Clone, Copy)]
 pub struct Calibration {
-    /// The word under which a profile lists the price.
+    /// The name under which a profile lists the cost of this work.
     pub kind: &'static str,
-    /// What is done, and on what.
+    /// A description of the work and its input.
     pub about: &'static str,
-    /// What one more of is counted: "task", "line", "byte".
+    /// The unit of input that the cost scales with: "task", "line", "byte".
     pub unit: &'static str,
-    /// Bytes of one unit; 0 if the price does not depend on bytes.
+    /// The size of one unit in bytes, or 0 if the cost does not depend on size.
     pub unit_bytes: u64,
-    /// Bytes of the pieces that are measured, growing.
+    /// The input sizes to measure, in bytes, in increasing order.
     pub sizes: &'static [u64],
-    /// Makes a piece of so many bytes ready.
+    /// Prepares a benchmark for an input of the given size in bytes.
     pub prepare: fn(&Host, u64) -> Job,
 }

@@ -1,10 +1,12 @@
-//! Ropes: what net and disk move. A frame or a WAL record is a small header and shared body chunks, so a
-//! value of one megabyte is never copied between a client's buffer and five nodes' logs.
-//! Left out: mutation. A rope is built once and then only sliced and shared.
+//! Ropes of bytes, the payload type of network and disk I/O. A message or WAL record is a small
+//! header plus shared body chunks, so a 1 MB value is never copied between a client's buffer and
+//! the logs of five nodes.
+//!
+//! Not supported: mutation. A rope is built once, and then only sliced and shared.
 
 use bytes::Bytes;
 
-/// A few shared byte slices that read as one.
+/// A rope: a sequence of shared byte slices that is treated as one byte string.
 #[derive(Clone, Debug, Default)]
 pub struct Chunks {
     head: Bytes,
@@ -12,13 +14,13 @@ pub struct Chunks {
 }
 
 impl Chunks {
-    /// Nothing.
+    /// Creates an empty rope.
     #[inline]
     pub fn new() -> Chunks {
         Chunks::default()
     }
 
-    /// Adds a slice at the end; empty ones vanish.
+    /// Appends a slice. Empty slices are ignored.
     #[inline]
     pub fn push(&mut self, part: Bytes) {
         if part.is_empty() {
@@ -31,7 +33,7 @@ impl Chunks {
         }
     }
 
-    /// Adds all slices of another rope.
+    /// Appends all slices of another rope.
     pub fn extend(&mut self, other: &Chunks) {
         self.rest.reserve(other.rest.len() + usize::from(!self.is_empty()));
         for part in other.parts() {
@@ -45,7 +47,7 @@ impl Chunks {
         std::iter::once(&self.head).chain(self.rest.iter()).filter(|p| !p.is_empty())
     }
 
-    /// The slice at that place among them.
+    /// Returns the slice at index `at`.
     #[inline]
     pub fn part(&self, at: usize) -> Option<&Bytes> {
         match at.checked_sub(1) {
@@ -60,18 +62,22 @@ impl Chunks {
         self.head.len() as u64 + self.rest.iter().map(|p| p.len() as u64).sum::<u64>()
     }
 
-    /// Whether it holds no byte.
+    /// Returns whether the rope is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.head.is_empty()
     }
 
-    /// A part of the rope that shares its slices.
+    /// Returns `len` bytes starting at offset `from`, without copying.
     ///
     /// # Panics
-    /// If the range reaches beyond the end.
+    /// If the range extends past the end.
     pub fn slice(&self, from: u64, len: u64) -> Chunks {
-        assert!(from + len <= self.len(), "slice {from}+{len} of a rope of {}", self.len());
+        assert!(
+            from + len <= self.len(),
+            "slice {from}+{len} is out of bounds for a rope of {} bytes",
+            self.len()
+        );
         let mut out = Chunks::new();
         let mut skip = from;
         let mut left = len;
@@ -92,7 +98,8 @@ impl Chunks {
         out
     }
 
-    /// One contiguous slice: shared if the rope has a single part, copied otherwise.
+    /// Returns the contents as one contiguous slice. Copies them if the rope has more than one
+    /// part.
     pub fn to_bytes(&self) -> Bytes {
         if self.rest.is_empty() {
             return self.head.clone();
@@ -132,7 +139,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_slice_of_a_rope_is_the_slice_of_its_bytes(
+        fn rope_slice_matches_flat_slice(
             parts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..8), 0..6),
             a in 0usize..50, b in 0usize..50,
         ) {

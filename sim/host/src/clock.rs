@@ -1,11 +1,12 @@
-//! Clocks and alarms. Every host has its own: a monotonic clock with an arbitrary origin, which may drift,
-//! and a wall clock, which may be wrong and may step. Node code has no other; `std::time` is banned there.
-//! A sleep is never early; how late it may be is the backend's business and the conformance suite's.
+//! Clocks and timers. Each host has a monotonic clock, which has an arbitrary origin and may drift,
+//! and a wall clock, which may be wrong and may jump. Node code must use these instead of the
+//! clocks in `std::time`. A sleep never ends early. How late it can end depends on the backend,
+//! within the limits of the conformance suite.
 //!
-//! The monotonic clock goes on while a machine is suspended, so a lease or a session that is counted on
-//! it ends when it ends for everybody else. Timers stand still meanwhile, as Linux's do: after the
-//! machine wakes, a sleep lasts for what was left of it. Whoever wakes for another reason reads the clock
-//! and sees what has passed.
+//! The monotonic clock keeps running while a host is suspended, so a lease or session expires there
+//! at the same time as on other hosts. Timers are paused during suspension, as on Linux: after the
+//! host resumes, a sleep continues for its remaining time. A task that is woken for another reason
+//! can read the clock to see the elapsed time.
 
 use std::future::Future;
 use std::ops::{Add, Sub};
@@ -21,10 +22,10 @@ use crate::backend::{Backend, Op, OpFuture, ask};
 pub struct Mono(pub u64);
 
 impl Mono {
-    /// A point that is never reached.
+    /// An instant that is never reached.
     pub const NEVER: Mono = Mono(u64::MAX);
 
-    /// Time from `earlier` to here; zero if it lies later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later than `self`.
     #[inline]
     pub fn since(self, earlier: Mono) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -47,7 +48,8 @@ impl Sub<Duration> for Mono {
     }
 }
 
-/// A point on a host's wall clock, in nanoseconds since 1970 as this host believes.
+/// A reading of a host's wall clock, in nanoseconds since the Unix epoch. It may differ from the
+/// true time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Wall(pub u64);
 
@@ -74,14 +76,14 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// The monotonic clock. It goes on while the machine sleeps.
+    /// Reads the monotonic clock, which keeps running while the host is suspended.
     #[inline]
     pub fn now(&self) -> Mono {
         self.backend.now()
     }
 
-    /// The same without the time that the machine has slept: how long it has had for its work. No lease is
-    /// counted on it.
+    /// Reads the monotonic time excluding time spent suspended, which is the time that the host has
+    /// had for its work. Do not use it for leases.
     pub fn awake(&self) -> Mono {
         self.backend.awake()
     }
@@ -91,19 +93,19 @@ impl Clock {
         self.backend.wall()
     }
 
-    /// Sleeps until `until`, never less.
+    /// Sleeps until at least `until`.
     pub async fn sleep_until(&self, until: Mono) {
         if until > self.now() {
             let _ = ask(&self.backend, Op::Sleep { until }).await;
         }
     }
 
-    /// Sleeps for `span`, never less.
+    /// Sleeps for at least `span`.
     pub async fn sleep(&self, span: Duration) {
         self.sleep_until(self.now() + span).await;
     }
 
-    /// The outcome of `work`, or `None` once `span` has passed. `work` is dropped then.
+    /// Runs `work` with a timeout. If `span` elapses first, drops `work` and returns `None`.
     pub async fn within<T>(&self, span: Duration, work: impl Future<Output = T>) -> Option<T> {
         let mut work = std::pin::pin!(work);
         let sleep = ask(&self.backend, Op::Sleep { until: self.now() + span });
@@ -117,14 +119,14 @@ impl Clock {
         .await
     }
 
-    /// An alarm, not set.
+    /// Creates an alarm that is not set.
     pub fn alarm(&self) -> Alarm {
         Alarm { backend: self.backend.clone(), wanted: Mono::NEVER, armed: None }
     }
 }
 
-/// A clock alarm that can be set again and again. Setting it later than it is armed costs nothing: it wakes
-/// once at the earlier time and sleeps on.
+/// A resettable timer. Postponing it is free: the underlying sleep wakes once at the earlier
+/// deadline, and then sleeps again.
 pub struct Alarm {
     backend: Arc<dyn Backend>,
     wanted: Mono,
@@ -132,7 +134,7 @@ pub struct Alarm {
 }
 
 impl Alarm {
-    /// The alarm goes off at `when`; replaces what was set before.
+    /// Sets the alarm to fire at `when`, replacing any previous deadline.
     #[inline]
     pub fn set(&mut self, when: Mono) {
         self.wanted = when;
@@ -141,12 +143,12 @@ impl Alarm {
         }
     }
 
-    /// The alarm does not go off.
+    /// Cancels the alarm.
     pub fn clear(&mut self) {
         self.set(Mono::NEVER);
     }
 
-    /// Completes when the alarm goes off, and clears it.
+    /// Polls the alarm. When it fires, clears it and returns `Ready`.
     #[inline]
     pub fn poll_ring(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
@@ -168,7 +170,7 @@ impl Alarm {
         }
     }
 
-    /// Completes when the alarm goes off, and clears it.
+    /// Waits until the alarm fires, and clears it.
     pub async fn ring(&mut self) {
         std::future::poll_fn(|cx| self.poll_ring(cx)).await;
     }
@@ -179,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_those_of_the_calendar() {
+    fn dates_match_the_calendar() {
         let of = |day: u64| Wall(day * 86_400_000_000_000 + 86_399_999_999_999).date();
         assert_eq!(of(0), (1970, 1, 1));
         assert_eq!(of(11_016), (2000, 2, 29));

@@ -1,15 +1,15 @@
-//! The conformance suite: what a node may rely on, whichever backend answers. One list of cases, run
-//! against the real backend by this crate's tests and against the simulated one by the kernel's, so
-//! that the fake is tested against the truth. A case is plain async code that knows only handles
-//! and a [`Bench`].
+//! The conformance suite: the guarantees that every backend gives a node. This crate's tests run
+//! the cases against the real backend, and the kernel's tests run them against the simulated one,
+//! to verify that both behave the same. A case is plain async code that uses only host handles and
+//! a [`Bench`].
 //!
-//! The rules for who runs it: a fresh bench per case; the case's future is polled by a task of host
-//! `n1`; what happens on `n2` happens in tasks of `n2`. Simulated, the price list must price the
-//! work kind [`HOLD_KIND`] at [`HOLD`]; the links are healthy and a round trip takes a few
-//! milliseconds at most. Waits are generous where a backend may be slow and exact where it may not be
+//! A test runner must create a new bench for each case, and poll the case's future in a task on
+//! host `n1`. Work for `n2` runs in tasks on `n2`. In simulation, the profile must give the work
+//! kind [`HOLD_KIND`] a cost of [`HOLD`], the links must be healthy, and a round trip must take at
+//! most a few milliseconds. The cases tolerate a slow backend, but never one that completes a wait
 //! early.
 //!
-//! Not here: what survives a power loss (checked on the disk model), and how long anything takes.
+//! Not covered: performance, and durability across a power loss, which is tested on the disk model.
 
 mod disk;
 mod life;
@@ -28,65 +28,66 @@ use tokio_real::sync::oneshot;
 
 use crate::{Addr, Clock, Host};
 
-/// A future as benches and cases give it.
+/// The boxed future that benches and cases return.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
-/// Two machines and an address that nobody serves.
+/// The test environment of a case: two hosts, and an address without a listener.
 pub trait Bench: Send + Sync + 'static {
-    /// The current boot of `n1` or `n2`.
+    /// Returns the handle for the current boot of `n1` or `n2`.
     fn host(&self, name: &str) -> Host;
-    /// Where that host listens on that port.
+    /// Returns the address of `port` on `host`.
     fn addr(&self, host: &str, port: u16) -> Addr;
-    /// An address at which nobody answers, by refusal or by silence.
+    /// Returns an address at which connections are refused or time out.
     fn dead_addr(&self) -> Addr;
-    /// Ends the host's boot, gracefully or not, and starts the next with the same disk.
+    /// Restarts the host with the same disk. The shutdown may or may not be graceful.
     fn reboot(&self, name: &str) -> BoxFuture<Host>;
-    /// Asks the host's node to stop gracefully.
+    /// Requests a graceful shutdown of the host's node.
     fn ask_stop(&self, name: &str);
-    /// A way from `n1` to a port of `n2` that can be cut; `None` where the bench can cut nothing,
-    /// and what rests on it is not looked at.
+    /// Returns a link from `n1` to a port on `n2` that can be partitioned. If the bench does not
+    /// support partitions, it returns `None`, and cases that need one are skipped.
     fn way(&self, _port: u16) -> Option<Arc<dyn Way>> {
         None
     }
-    /// How late a sleep may end on a machine with nothing else to do.
+    /// The maximum time by which a sleep may overrun on an idle host.
     fn sleep_slack(&self) -> Duration {
         Duration::from_millis(100)
     }
 }
 
-/// A way between two machines. Cut, it swallows what `n1` sends, without a word to anybody.
+/// A network link between two hosts. While partitioned, it silently drops everything that `n1`
+/// sends.
 pub trait Way: Send + Sync + 'static {
-    /// Where `n1` dials to take it.
+    /// The address that `n1` connects to in order to use this link.
     fn addr(&self) -> Addr;
-    /// Cuts it, or heals it.
+    /// Partitions the link if `cut` is true, and heals it otherwise.
     fn cut(&self, cut: bool);
 }
 
-/// The work kind that the case about exclusive threads charges.
+/// The kind of work that the thread-exclusivity cases run.
 pub const HOLD_KIND: &str = "conformance_hold";
-/// Its price: the job of that work lasts at least as long.
+/// The cost of [`HOLD_KIND`] work. Running it takes at least this long.
 pub const HOLD: Duration = Duration::from_millis(20);
 
-/// How long a case waits for what must happen.
+/// How long a case waits for an expected event.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
-/// What a case says: nothing, or what is wrong.
+/// The result of a case: success, or a description of the failure.
 pub type Outcome = Result<(), String>;
 
-/// One promise of the seam.
+/// A test of one guarantee of the host interface.
 #[derive(Clone, Copy)]
 pub struct Case {
-    /// Its name, a sentence in words.
+    /// The name of the case's function, which states the guarantee.
     pub name: &'static str,
     run: fn(Arc<dyn Bench>) -> BoxFuture<Outcome>,
 }
 
 impl Case {
-    /// Checks the promise; to be polled by a task of `n1`.
+    /// Runs the case. The future must be polled by a task on `n1`.
     pub fn run(&self, bench: Arc<dyn Bench>) -> BoxFuture<Outcome> {
         (self.run)(bench)
     }
@@ -94,7 +95,7 @@ impl Case {
 
 macro_rules! cases {
     ($($module:ident :: $name:ident,)*) => {
-        /// All cases. Those that end a boot or panic come last.
+        /// All cases. Cases that end a boot or panic come last.
         pub const CASES: &[Case] = &[
             $(Case { name: stringify!($name), run: |bench| Box::pin($module::$name(bench)) },)*
         ];
@@ -150,7 +151,7 @@ cases! {
     life::a_panic_stays_in_its_host,
 }
 
-/// Ends a case with a sentence unless the condition holds.
+/// Fails the case with a message unless the condition holds.
 macro_rules! ensure {
     ($holds:expr, $($why:tt)+) => {
         if !$holds {
@@ -160,7 +161,7 @@ macro_rules! ensure {
 }
 use ensure;
 
-/// Turns an error into a sentence of a case.
+/// Converts an I/O error into a case's failure message.
 trait Said<T> {
     fn said(self, what: &str) -> Result<T, String>;
 }
@@ -171,13 +172,13 @@ impl<T> Said<T> for io::Result<T> {
     }
 }
 
-/// What a task on some host will answer.
+/// The pending result of a task that was spawned on a host.
 struct Reply<T> {
     what: &'static str,
     answer: oneshot::Receiver<Result<T, String>>,
 }
 
-/// Starts a task on the host's thread `main`.
+/// Spawns a task on the host's `main` thread.
 fn ask<T: Send + 'static>(
     host: &Host,
     what: &'static str,
@@ -191,12 +192,12 @@ fn ask<T: Send + 'static>(
 }
 
 impl<T> Reply<T> {
-    /// The answer; `clock` is that of the host on which the caller runs.
+    /// Waits for the result. `clock` must belong to the caller's host.
     async fn get(self, clock: &Clock) -> Result<T, String> {
         match clock.within(PATIENCE, self.answer).await {
             Some(Ok(answer)) => answer,
-            Some(Err(_)) => Err(format!("{}: the task ended without an answer", self.what)),
-            None => Err(format!("{}: no answer within {PATIENCE:?}", self.what)),
+            Some(Err(_)) => Err(format!("{}: the task ended without a result", self.what)),
+            None => Err(format!("{}: no result within {PATIENCE:?}", self.what)),
         }
     }
 }

@@ -1,7 +1,8 @@
-//! crc32 of shared bytes. In a simulated cluster one large value, at one place in memory, is summed by its
-//! client, its leader and every follower; there the latest sums are remembered, for the thread of a run.
-//! Whoever remembers keeps the bytes, so their place is not used again, and damage always makes other bytes:
-//! no sum is ever another than it would be. On real machines nothing is remembered.
+//! CRC-32 of shared buffers, with an optional cache. In a simulated cluster, the client, the leader
+//! and every follower all checksum the same large buffer, so the thread of a run caches recent
+//! checksums by address. The cache keeps each buffer alive, so its address cannot be reused, and
+//! corruption always creates a new buffer. A cached checksum is therefore always correct. Real
+//! hosts do not use the cache.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -9,14 +10,15 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use crc32fast::Hasher;
 
-/// Shorter ones are summed sooner than found.
+/// Shorter buffers are faster to checksum than to look up.
 const SHORTEST: usize = 8 << 10;
-/// What is remembered at most. A slice keeps alive what it is a slice of, until it is forgotten.
+/// The maximum total length of the cached buffers. A cached slice keeps its whole parent buffer
+/// alive until it is evicted.
 const KEPT_BYTES: usize = 32 << 20;
 
 #[derive(Default)]
 struct Latest {
-    /// By address and length.
+    /// Checksums by buffer address and length.
     sums: BTreeMap<(usize, usize), u32>,
     kept: VecDeque<Bytes>,
     bytes: usize,
@@ -47,7 +49,7 @@ impl Latest {
     }
 }
 
-/// This thread remembers sums, until it ends.
+/// Enables the checksum cache for the lifetime of the current thread.
 pub fn remember() {
     LATEST.set(Some(Latest::default()));
 }
@@ -59,12 +61,12 @@ fn remembered(bytes: &Bytes) -> Option<u32> {
     LATEST.with_borrow_mut(|latest| Some(latest.as_mut()?.of(bytes)))
 }
 
-/// The sum of these bytes.
+/// Returns the CRC-32 of `bytes`.
 pub fn of(bytes: &Bytes) -> u32 {
     remembered(bytes).unwrap_or_else(|| crc32fast::hash(bytes))
 }
 
-/// Adds them to a sum.
+/// Feeds `bytes` into the running checksum `sum`.
 pub fn add(sum: &mut Hasher, bytes: &Bytes) {
     match remembered(bytes) {
         Some(own) => sum.combine(&Hasher::new_with_initial_len(own, bytes.len() as u64)),
@@ -77,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sum_is_that_of_the_bytes_wherever_they_lie_and_whatever_lay_there_before() {
+    fn cached_checksums_are_correct_despite_address_reuse() {
         remember();
         for round in 0..100 {
             let whole = Bytes::from(vec![round; 1 << 20]);

@@ -1,11 +1,11 @@
-//! Files. A host has one flat folder; names may contain `/`, and `sync_dir` makes every entry of it
-//! durable (the real backend syncs each folder it touched). Writes go to the page cache and are fast; only
-//! `sync` promises that they outlive a power loss.
+//! File I/O. A host's files form a flat namespace in which names may contain `/`. `sync_dir` makes
+//! all directory entries durable (the real backend fsyncs each modified directory). Writes go to
+//! the page cache and are fast. Only `sync` guarantees that they survive a power loss.
 //!
-//! What lies below `volumes/NAME/` may be on a device of its own, and below `common/` may be the folder
-//! of all hosts: whoever sets up real machines mounts them there. Simulated, each `volumes/NAME` is one
-//! more device, and of `common/` the locks are everybody's, but contents each host's own. A name cannot
-//! be renamed from one of them to another.
+//! On real machines, the operator may mount a separate device at `volumes/NAME/`, and a directory
+//! that all hosts share at `common/`. In simulation, each `volumes/NAME` is a separate device.
+//! Locks in `common/` are shared between simulated hosts, but file contents are not. A file cannot
+//! be renamed across these mounts.
 
 use std::io;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use crate::backend::{
 #[derive(Clone)]
 pub struct Disk {
     pub(crate) backend: Arc<dyn Backend>,
-    /// Below what all names lie.
+    /// The directory prefix of all file names.
     pub(crate) folder: Arc<str>,
 }
 
 impl Disk {
-    /// The name as the backend knows it.
+    /// Prepends the directory prefix to `path`.
     fn whole(&self, path: &str) -> String {
-        // An empty name stays one, and is refused.
+        // Keep an empty name empty, so that the backend rejects it.
         if path.is_empty() { String::new() } else { format!("{}{path}", self.folder) }
     }
 
@@ -34,30 +34,32 @@ impl Disk {
         ask(&self.backend, op)
     }
 
-    /// Opens a file. `NotFound` if it must exist and does not.
+    /// Opens a file. Fails with `NotFound` if `mode` requires an existing file and there is none.
     pub async fn open(&self, path: &str, mode: OpenMode) -> io::Result<File> {
         let done = self.op(Op::Open { path: self.whole(path), mode }).await?;
         let inner = answered!(done, File(id) => Inner { backend: self.backend.clone(), id })?;
         Ok(File { inner: Arc::new(inner) })
     }
 
-    /// Makes created, renamed and removed names durable.
+    /// Makes all earlier file creations, renames and removals durable, like an fsync of their
+    /// directories.
     pub async fn sync_dir(&self) -> io::Result<()> {
         self.op(Op::SyncDir).await.map(drop)
     }
 
-    /// Renames; an existing target is replaced. `a/` to `b/` renames all names that begin so, at once:
-    /// whenever the power fails, all have moved or none. There must be none below `b/`.
+    /// Renames a file, replacing any existing target. Renaming `a/` to `b/` moves the whole
+    /// directory atomically: after a power loss, either all of its files have moved or none have.
+    /// `b/` must not contain any files.
     pub async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.op(Op::Rename { from: self.whole(from), to: self.whole(to) }).await.map(drop)
     }
 
-    /// Removes a file; `NotFound` if there is none. Open handles stay readable.
+    /// Removes a file, or fails with `NotFound`. Open handles stay readable.
     pub async fn remove(&self, path: &str) -> io::Result<()> {
         self.op(Op::Remove { path: self.whole(path) }).await.map(drop)
     }
 
-    /// The names that start with `prefix`, sorted.
+    /// Returns the sorted file names that start with `prefix`.
     pub async fn list(&self, prefix: &str) -> io::Result<Vec<String>> {
         let prefix = format!("{}{prefix}", self.folder);
         let mut names = answered!(self.op(Op::List { prefix }).await?, Names(names) => names)?;
@@ -65,7 +67,7 @@ impl Disk {
         Ok(names)
     }
 
-    /// Free bytes.
+    /// Returns the free disk space in bytes.
     pub async fn space(&self) -> io::Result<u64> {
         number(self.op(Op::Space).await?)
     }
@@ -82,7 +84,7 @@ impl Drop for Inner {
     }
 }
 
-/// An open file. Clones share it.
+/// An open file. Clones share the same handle.
 #[derive(Clone)]
 pub struct File {
     inner: Arc<Inner>,
@@ -103,13 +105,13 @@ impl File {
         self.op(Op::WriteAt { file: self.inner.id, extents, class }).await.map(drop)
     }
 
-    /// Reads up to `len` bytes; short at the end of the file.
+    /// Reads up to `len` bytes at `offset`. Returns fewer at the end of the file.
     pub async fn read_at(&self, offset: u64, len: u64) -> io::Result<Chunks> {
         let read = Op::ReadAt { file: self.inner.id, offset, len };
         answered!(self.op(read).await?, Data(data) => data)
     }
 
-    /// Makes the file's bytes durable (not its name: that is `sync_dir`).
+    /// Makes the file's contents durable (fsync). Use [`Disk::sync_dir`] for its directory entry.
     pub async fn sync(&self, class: Class) -> io::Result<()> {
         self.op(Op::Sync { file: self.inner.id, class }).await.map(drop)
     }
@@ -137,7 +139,7 @@ impl File {
         self.sync(class).await
     }
 
-    /// Cuts the file, or extends it with zeroes.
+    /// Truncates the file to `len` bytes, or extends it with zeroes.
     pub async fn truncate(&self, len: u64) -> io::Result<()> {
         self.op(Op::Truncate { file: self.inner.id, len }).await.map(drop)
     }
@@ -147,13 +149,13 @@ impl File {
         number(self.op(Op::Len { file: self.inner.id }).await?)
     }
 
-    /// Whether the file holds no byte.
+    /// Returns whether the file is empty.
     pub async fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len().await? == 0)
     }
 }
 
-/// Whether the disk refuses for lack of room: for good, or for this user.
+/// Returns whether `error` means that the disk is full or the user's quota is exceeded.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

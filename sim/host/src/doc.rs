@@ -1,9 +1,9 @@
-//! A TOML file as a flat list of dotted keys, each of which remembers where it came from.
+//! Parses a TOML file into a flat list of dotted keys, each with its source location.
 //!
-//! Scenario, profile, plan and node files are read through this: `--set`, `show`, and errors with file, line,
-//! column, key and nearest key all fall out of the one list. What a file's bytes are as text is `text`'s.
-//! Files are bounded in size and depth before anything is built from them, and nothing in them can name
-//! another file or the environment.
+//! Scenario, profile, plan and node files are all read this way. The list supports `--set`, `show`,
+//! and errors that give the file, line, column, key and a spelling suggestion. The `text` module
+//! decodes a file's bytes. Size and nesting depth are limited before parsing, and the format cannot
+//! include other files or read the environment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,16 +17,16 @@ pub use crate::text::FILE_MAX;
 
 const DEPTH_MAX: usize = 32;
 
-/// A value before it has a meaning.
+/// A raw value, before it is parsed as a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// A string, number or boolean, as text.
     One(String),
-    /// A list of such.
+    /// A list of strings, numbers or booleans, as text.
     Many(Vec<String>),
 }
 
-/// A value and where it was written.
+/// A value and its source location.
 #[derive(Clone, Debug)]
 pub struct Item {
     /// The value.
@@ -35,7 +35,7 @@ pub struct Item {
     pub place: String,
 }
 
-/// A file as dotted keys.
+/// A parsed TOML file, flattened to dotted keys.
 #[derive(Clone, Debug, Default)]
 pub struct Doc {
     items: BTreeMap<String, Item>,
@@ -43,15 +43,15 @@ pub struct Doc {
 }
 
 impl Doc {
-    /// Parses a file; all keys get `prefix` in front.
+    /// Parses `text`, the contents of `file`, and prepends `prefix` to every key.
     pub fn parse(file: &str, text: &str, prefix: &str) -> Result<Doc, Vec<Problem>> {
         let problem =
             |place: String, text: String| vec![Problem { place, key: String::new(), text }];
         if text.len() > FILE_MAX {
-            let size = format!("{} bytes; a file may have {FILE_MAX}", text.len());
+            let size = format!("too large ({} bytes); the limit is {FILE_MAX} bytes", text.len());
             return Err(problem(file.to_string(), size));
         }
-        // The parser recurses on brackets, so depth is bounded before it sees the text.
+        // The parser recurses on brackets, so check the nesting depth first.
         let places = Places::new(file, text);
         if let Some(at) = too_deep(text) {
             return Err(problem(places.of(at), format!("nested deeper than {DEPTH_MAX}")));
@@ -65,21 +65,21 @@ impl Doc {
         if walk.problems.is_empty() { Ok(walk.doc) } else { Err(walk.problems) }
     }
 
-    /// Takes over all keys of another document.
+    /// Adds all keys of `other`, overwriting existing ones.
     pub fn merge(&mut self, other: Doc) {
         self.items.extend(other.items);
         self.tables.extend(other.tables);
     }
 
-    /// Forgets a key, or a table with all that is below it.
+    /// Removes a key, or a table and everything in it.
     pub fn forget(&mut self, path: &str) {
         let below = format!("{path}.");
         self.items.retain(|key, _| key != path && !key.starts_with(&below));
         self.tables.retain(|key, _| key != path && !key.starts_with(&below));
     }
 
-    /// Takes over the tables of another document that this one has not, whole or not at all. Keys that stand
-    /// directly in `top` are this document's own.
+    /// Uses `other` as a fallback: copies each of its tables that this document lacks. A table that
+    /// both have is not merged. Keys directly in the table `top` are never copied.
     pub fn underlay(&mut self, other: Doc, top: &str) {
         let table = |key: &str| key.rsplit_once('.').map_or("", |(up, _)| up).to_string();
         let tables = &self.tables;
@@ -102,7 +102,7 @@ impl Doc {
         self.items.insert(key.to_string(), Item { value, place: "--set".to_string() });
     }
 
-    /// Writes something else for a word wherever it stands in a value.
+    /// Replaces every occurrence of `word` in all values with `text`.
     pub fn fill(&mut self, word: &str, text: &str) {
         for item in self.items.values_mut() {
             match &mut item.value {
@@ -114,12 +114,12 @@ impl Doc {
         }
     }
 
-    /// A value that follows from another one, unless the key has one of its own.
+    /// Sets `key` to a derived value, unless it is already set.
     pub fn derive(&mut self, key: &str, item: Item) {
         self.items.entry(key.to_string()).or_insert(item);
     }
 
-    /// Puts every key below `table` in the place of the one that is called like the rest of its path.
+    /// Copies every key under `table` to the top level, so that `table.a.b` overrides `a.b`.
     pub fn raise(&mut self, table: &str) {
         let prefix = format!("{table}.");
         let below = self
@@ -135,7 +135,8 @@ impl Doc {
         self.items.get(key)
     }
 
-    /// Whether a table or a key below it was written.
+    /// Returns whether the document contains the table `path`, explicitly or through a key under
+    /// it.
     pub fn has_table(&self, path: &str) -> bool {
         self.tables.contains_key(path)
     }
@@ -145,7 +146,7 @@ impl Doc {
         self.items.keys().map(String::as_str)
     }
 
-    /// The names directly below `path`, in order.
+    /// Returns the sorted names of the keys and tables directly under `path`.
     pub fn children(&self, path: &str) -> Vec<String> {
         let prefix = format!("{path}.");
         let below = self.items.keys().chain(self.tables.keys());
@@ -156,12 +157,12 @@ impl Doc {
         names.into_iter().map(str::to_string).collect()
     }
 
-    /// How many `[[path]]` tables there are.
+    /// Returns the number of `[[path]]` tables.
     pub fn count(&self, path: &str) -> usize {
         (0..).take_while(|i| self.tables.contains_key(&format!("{path}.{i}"))).count()
     }
 
-    /// The place of the key, or of the nearest table above it.
+    /// Returns the source location of `key`, or else of its nearest enclosing table.
     fn place_of(&self, key: &str) -> String {
         let above = std::iter::successors(Some(key), |path| Some(path.rsplit_once('.')?.0));
         let place = |path| self.items.get(path).map(|i| &i.place).or_else(|| self.tables.get(path));
@@ -169,7 +170,8 @@ impl Doc {
     }
 }
 
-/// The offset at which brackets outside of strings and comments nest too deep.
+/// Returns the offset at which brackets nest deeper than `DEPTH_MAX`, if they do. Ignores strings
+/// and comments.
 fn too_deep(text: &str) -> Option<usize> {
     let mut depth = 0usize;
     let mut in_string: Option<&str> = None;
@@ -268,12 +270,12 @@ impl Walk<'_> {
         self.problems.push(Problem {
             place: self.places.of(at),
             key: path.to_string(),
-            text: format!("a {} has no meaning here", value.type_str()),
+            text: format!("a value of type {} is not supported here", value.type_str()),
         });
     }
 }
 
-/// Whether the elements of a list with such a one are told apart by number.
+/// Returns whether `value` is a table or an array. A list that contains one is flattened by index.
 fn nests(value: &DeValue<'_>) -> bool {
     value.is_table() || value.is_array()
 }
@@ -288,7 +290,7 @@ fn scalar(value: &DeValue<'_>) -> Option<String> {
     }
 }
 
-/// A value in force, as `show` prints it.
+/// The effective value of a setting, as printed by `show`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Effective {
     /// The dotted key.
@@ -299,20 +301,20 @@ pub struct Effective {
     pub origin: String,
 }
 
-/// Reads a document section by section; what nobody asked for is an unknown key.
+/// Reads a document section by section. Keys that are never read are reported as unknown.
 pub struct Reader<'a> {
     /// The document.
     pub doc: &'a Doc,
     expected: BTreeMap<String, Vec<String>>,
     taken: BTreeSet<String>,
-    /// Everything that was wrong so far.
+    /// The errors found so far.
     pub problems: Vec<Problem>,
-    /// Everything that is in force so far.
+    /// The effective values of the settings read so far.
     pub effective: Vec<Effective>,
 }
 
 impl<'a> Reader<'a> {
-    /// Nothing read yet.
+    /// Creates a reader for `doc`.
     pub fn new(doc: &'a Doc) -> Reader<'a> {
         Reader {
             doc,
@@ -323,13 +325,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Notes a problem at the place of a key.
+    /// Records an error at the location of `key`.
     pub fn problem(&mut self, key: &str, text: impl Into<String>) {
         let place = self.doc.place_of(key);
         self.problems.push(Problem { place, key: key.to_string(), text: text.into() });
     }
 
-    /// Tells that `name` may stand in `section`.
+    /// Declares `name` as a valid key in `section`, and returns its dotted key.
     pub fn expect(&mut self, section: &str, name: &str) -> String {
         self.expected.entry(section.to_string()).or_default().push(name.to_string());
         let key = if section.is_empty() { name.to_string() } else { format!("{section}.{name}") };
@@ -337,20 +339,20 @@ impl<'a> Reader<'a> {
         key
     }
 
-    /// Reads one value, if it was written.
+    /// Reads a single value, if the key is set.
     pub fn one(&mut self, section: &str, name: &str) -> Option<String> {
         let key = self.expect(section, name);
         match self.doc.get(&key).map(|i| i.value.clone()) {
             Some(Value::One(text)) => Some(text),
             Some(Value::Many(_)) => {
-                self.problem(&key, "one value is wanted here, not a list");
+                self.problem(&key, "expected a single value, not a list");
                 None
             }
             None => None,
         }
     }
 
-    /// Reads a list, if it was written.
+    /// Reads a list. Returns an empty list if the key is not set.
     pub fn many(&mut self, section: &str, name: &str) -> Vec<String> {
         let key = self.expect(section, name);
         let item = self.doc.get(&key).cloned();
@@ -364,7 +366,8 @@ impl<'a> Reader<'a> {
         list
     }
 
-    /// Reads a settings struct from `section`; `suffix` follows each key (`.value` in profiles).
+    /// Reads a settings struct from `section`. `suffix` is appended to each key (`.value` in
+    /// profiles).
     pub fn settings<S: Settings>(&mut self, section: &str, suffix: &str) -> S {
         let mut out = S::default();
         let fields = S::fields();
@@ -372,7 +375,8 @@ impl<'a> Reader<'a> {
         out
     }
 
-    /// Reads the given fields, handing each written value to `set`.
+    /// Reads `fields` from `section`, and calls `set` with the name and value of each field that is
+    /// present.
     pub fn fields(
         &mut self,
         section: &str,
@@ -395,7 +399,7 @@ impl<'a> Reader<'a> {
             let text = match &item.value {
                 Value::One(text) => text.clone(),
                 Value::Many(_) => {
-                    self.problem(&key, format!("one {} is wanted here, not a list", field.kind));
+                    self.problem(&key, format!("expected a single {}, not a list", field.kind));
                     continue;
                 }
             };
@@ -411,14 +415,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Lists a written value among those in force.
+    /// Adds the value of `key`, if it is set, to the effective values.
     pub fn note(&mut self, key: &str) {
         if let Some(Item { value: Value::One(value), place }) = self.doc.get(key).cloned() {
             self.effective.push(Effective { key: key.to_string(), value, origin: place });
         }
     }
 
-    /// Takes every key below `path` as known.
+    /// Accepts every key under `path`, so that none is reported as unknown.
     pub fn accept_below(&mut self, path: &str) {
         let prefix = format!("{path}.");
         let keys: Vec<String> =
@@ -427,7 +431,7 @@ impl<'a> Reader<'a> {
         self.expect("", path);
     }
 
-    /// Reports every key that nobody asked for, with the nearest one that somebody did.
+    /// Reports every key that was not read as unknown, and suggests the closest valid key.
     pub fn finish(&mut self) {
         let unknown: Vec<String> =
             self.doc.keys().filter(|k| !self.taken.contains(*k)).map(str::to_string).collect();
@@ -435,7 +439,8 @@ impl<'a> Reader<'a> {
         for key in unknown {
             let (mut section, mut name) = key.rsplit_once('.').unwrap_or(("", &key));
             let mut known = self.known(section);
-            // Nothing is known of the section: then it is the section that is misspelt, and one hint will do.
+            // If the section has no valid keys, the section name itself is misspelt. Report it only
+            // once.
             while known.is_empty() && !section.is_empty() {
                 (section, name) = section.rsplit_once('.').unwrap_or(("", section));
                 known = self.known(section);
@@ -445,8 +450,8 @@ impl<'a> Reader<'a> {
             }
             let hint = match nearest(name, known.iter().map(String::as_str)) {
                 Some(near) => format!("unknown key; did you mean `{near}`?"),
-                None if known.is_empty() => "nothing is known by this name".to_string(),
-                None => format!("unknown key; known here: {}", known.join(", ")),
+                None if known.is_empty() => "unknown key".to_string(),
+                None => format!("unknown key; valid keys here: {}", known.join(", ")),
             };
             self.problem(&key, hint);
         }

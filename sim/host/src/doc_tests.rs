@@ -1,10 +1,10 @@
-//! Files as dotted keys: places, errors, bounds.
+//! Tests of TOML flattening: source locations, errors and limits.
 
 use super::*;
 use proptest::prelude::*;
 
 #[test]
-fn keys_are_flat_and_know_their_place() {
+fn keys_are_flattened_with_locations() {
     let doc =
         Doc::parse("a.toml", "x = 1\n[b]\ny = [\"p\", \"q\"]\n[[f]]\nk = \"v\"\n", "").unwrap();
     assert_eq!(doc.get("x").unwrap().place, "a.toml:1:5");
@@ -14,13 +14,13 @@ fn keys_are_flat_and_know_their_place() {
 }
 
 #[test]
-fn a_syntax_error_has_line_and_column() {
+fn syntax_error_has_line_and_column() {
     let problems = Doc::parse("a.toml", "x = 1\ny = = 2\n", "").unwrap_err();
     assert!(problems[0].place.starts_with("a.toml:2:"), "{}", problems[0]);
 }
 
 #[test]
-fn deep_and_large_files_are_refused() {
+fn deep_and_large_files_are_rejected() {
     let deep = format!("x = {}{}", "[".repeat(5000), "]".repeat(5000));
     assert!(Doc::parse("a.toml", &deep, "").unwrap_err()[0].text.contains("nested"));
     let large = "#".repeat(FILE_MAX + 1);
@@ -29,7 +29,7 @@ fn deep_and_large_files_are_refused() {
 
 proptest! {
     #[test]
-    fn no_text_panics(text in ".{0,200}") {
+    fn parsing_never_panics(text in ".{0,200}") {
         let _ = Doc::parse("a.toml", &text, "");
     }
 }

@@ -1,74 +1,76 @@
-//! Typed facts. A node says what it did; checks judge, the trace tells, the digest remembers. An event is
-//! consumed by reference at the moment it happens and carries ranges, not payloads.
-//! Text, facts and weight are asked for separately, so a sweep never formats a line; `events!` makes all of
-//! them out of one list.
+//! Typed events, by which a node reports its actions to the checks, the trace and the digest. An
+//! event is consumed by reference when it is emitted, and carries ranges instead of payloads.
+//!
+//! Its text, digest fields and importance come from separate methods, so a sweep never formats any
+//! text. The `events!` macro generates all of them from one declaration.
 
 use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// What a host is, for the story's columns and for selectors such as `on = "leader"`.
+/// A host's role, used in the timeline's columns and in selectors such as `on = "leader"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Role {
-    /// The word selectors use: `leader`, `follower`, `candidate`.
+    /// The name that selectors use: `leader`, `follower`, `candidate`.
     pub word: &'static str,
-    /// One character in the story's column.
+    /// The character that shows this role in the host's timeline column.
     pub mark: char,
 }
 
-/// How much an event matters to a person who reads the story.
+/// The importance of an event, which determines the output that shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Weight {
-    /// Only in `--trace full`.
+    /// Shown only by `--trace full`.
     Fine,
-    /// In `--trace short`.
+    /// Also shown by `--trace short`.
     Detail,
-    /// Worth a line of a story of twenty.
+    /// Important enough for the timeline, which has about twenty lines.
     Story,
 }
 
-/// A fact that a node records.
+/// An event that a node emits.
 pub trait Event: Any + Debug {
-    /// The subsystem that speaks: `raft`, `store`.
+    /// The subsystem that emits the event: `raft`, `store`.
     fn source(&self) -> &'static str;
-    /// The word that triggers wait for: `snapshot_started`.
+    /// The event's name, which fault triggers match: `snapshot_started`.
     fn word(&self) -> &'static str;
-    /// One line for people; the host and the time are added by others.
+    /// A one-line, human-readable description, without the host and the time.
     fn text(&self) -> String;
-    /// Everything that the digest should notice. No addresses, no wall time.
+    /// Writes the fields that are hashed into the digest. They must not include addresses or
+    /// wall-clock time.
     fn facts(&self, facts: &mut Facts<'_>);
-    /// How much it matters to a reader.
+    /// The event's importance to a reader.
     fn weight(&self) -> Weight {
         Weight::Detail
     }
-    /// Whether it is for whoever looks after the machine, as a log's warning is.
+    /// Returns whether the event is a warning for the operator.
     fn warns(&self) -> bool {
         false
     }
-    /// What the host has become by it.
+    /// The host's new role, if this event changes it.
     fn role(&self) -> Option<Role> {
         None
     }
 }
 
-/// Where an event puts what the digest should notice.
+/// The buffer to which an event writes the fields that are hashed into the digest.
 pub struct Facts<'a>(&'a mut Vec<u8>);
 
 impl<'a> Facts<'a> {
-    /// Facts are collected into this buffer.
+    /// Creates a writer that appends to `buffer`.
     #[inline]
     pub fn new(buffer: &'a mut Vec<u8>) -> Facts<'a> {
         Facts(buffer)
     }
 
-    /// A number.
+    /// Appends a number.
     #[inline]
     pub fn num(&mut self, n: u64) -> &mut Self {
         self.0.extend_from_slice(&n.to_le_bytes());
         self
     }
 
-    /// A word; its length goes in as well, so that two words never run together.
+    /// Appends a string with a length prefix, so that adjacent strings are unambiguous.
     #[inline]
     pub fn word(&mut self, s: &str) -> &mut Self {
         self.num(s.len() as u64);
@@ -77,9 +79,9 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// What the digest can notice: a field of an event.
+/// A type of event field that can be hashed into the digest.
 pub trait Fact {
-    /// Puts it there.
+    /// Appends the value to the digest input.
     fn note(&self, facts: &mut Facts<'_>);
 }
 
@@ -99,7 +101,7 @@ note!(bool, i16, i32, i64, u32 => |facts, it| facts.num(*it as u64));
 note!(u64 => |facts, it| facts.num(*it));
 note!(&'static str, String, Arc<str> => |facts, it| facts.word(it));
 
-/// Nothing is a number that nothing else is.
+/// `None` is encoded as `u64::MAX`, which no actual value is expected to equal.
 impl Fact for Option<u64> {
     fn note(&self, facts: &mut Facts<'_>) {
         self.unwrap_or(u64::MAX).note(facts);
@@ -112,21 +114,21 @@ impl<T: Fact> Fact for Vec<T> {
     }
 }
 
-/// Declares the facts that a node records: each with its word, its fields, how much it matters and what it
-/// says to people. The digest gets the fields in order, but for those that are marked `= untold`. What
-/// else [`Event`] has may follow in a block `impl`.
+/// Declares an enum of the events that a node emits. Each variant has a name, fields, an importance
+/// and a format string. Fields are hashed into the digest in order, except those marked `= untold`.
+/// Other [`Event`] methods can follow in an `impl` block.
 ///
 /// ```
 /// host::events! {
-///     /// What a lamp does.
+///     /// Events of a lamp.
 ///     pub enum LampEvent: "lamp" {
-///         /// It is dark.
+///         /// The lamp was switched off.
 ///         Dark = "dark" => Detail, "is dark";
-///         /// It shines.
+///         /// The lamp was switched on.
 ///         Lit = "lit" {
-///             /// How brightly.
+///             /// The brightness.
 ///             lumen: u64,
-///             /// Since when.
+///             /// The time at which it was switched on.
 ///             since_ns: u64 = untold,
 ///         } => if *lumen > 900 { Story } else { Fine }, "shines with {lumen} lm";
 ///     }
@@ -155,7 +157,7 @@ macro_rules! events {
         }
 
         impl $event {
-            /// The words of all events, for triggers.
+            /// The names of all events, for fault triggers.
             pub const WORDS: &'static [&'static str] = &[$($word),*];
         }
 

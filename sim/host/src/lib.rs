@@ -1,15 +1,16 @@
-//! The host interface: all that a node may ask of its machine.
+//! The host interface: the API through which a node accesses its machine.
 //!
-//! A node is an async function of its [`Host`]. It has no other way to the world: time, randomness,
-//! threads, files, connections and the record of what it did all pass through here. Two backends answer:
-//! [`real`] on tokio and the operating system, and the simulated one in the crate `kernel`. The suite in
-//! [`conformance`] is run against both, so the fake is tested against the truth.
+//! A node is an async function that takes a [`Host`]. All access to time, randomness, threads,
+//! files, connections and event logging goes through it. There are two backends: [`real`], built on
+//! tokio and the operating system, and the simulated one in the `kernel` crate. The [`conformance`]
+//! suite runs against both, to verify that the simulated backend behaves like the real one.
 //!
-//! Every request is a [`backend::Op`] that is submitted, yields a ticket and is polled until it completes;
-//! the typed handles in this crate are thin clothes over that. Handles belong to one boot of one host:
-//! after a crash those of the old boot do nothing, also in `Drop`.
+//! Every request is a [`backend::Op`]. Submitting it returns a ticket, which is polled until the
+//! operation completes. The typed handles in this crate are thin wrappers around that mechanism. A
+//! handle belongs to one boot of one host. After a crash, handles from the old boot have no effect,
+//! even in `Drop`.
 //!
-//! Left out on purpose: anything that only one backend could offer.
+//! By design, the interface has no feature that only one backend could provide.
 
 /// The former name of [`backend`].
 #[doc(hidden)]
@@ -64,33 +65,34 @@ pub use thread::{Task, Thread, Until, Work};
 
 use backend::{Backend, Done, Op, OpFuture};
 
-/// A machine as one boot of a node sees it. Cheap to clone.
+/// A node's handle to its host, valid for one boot. Cheap to clone.
 #[derive(Clone)]
 pub struct Host {
     backend: Arc<dyn Backend>,
-    /// What stands in front of every file's name.
+    /// The directory prefix of all file names.
     folder: Arc<str>,
 }
 
 impl Host {
-    /// Wraps a backend; called by the backends themselves, once per boot.
+    /// Wraps a backend. Backends call this once per boot.
     pub fn new(backend: Arc<dyn Backend>) -> Host {
         Host { backend, folder: "".into() }
     }
 
-    /// The same machine for a part of a node that keeps its files apart: their names lie below `folder`,
-    /// which ends in `/`. Everything else is shared.
+    /// Returns a handle to the same host whose file names are relative to the directory `folder`,
+    /// which must end in `/`. This gives a component of a node a separate directory. All other
+    /// resources are shared.
     pub fn below(&self, folder: &str) -> Host {
         debug_assert!(folder.ends_with('/'));
         Host { backend: self.backend.clone(), folder: format!("{}{folder}", self.folder).into() }
     }
 
-    /// The host's name, as peers dial it (`n3`).
+    /// The host's name, which peers use to connect to it (`n3`).
     pub fn name(&self) -> &str {
         self.backend.name()
     }
 
-    /// A named thread of this host. The same name is the same thread.
+    /// Returns the thread with this name. Calls with the same name return the same thread.
     pub fn thread(&self, name: &'static str) -> Thread {
         Thread { backend: self.backend.clone(), id: self.backend.thread(name) }
     }
@@ -100,7 +102,7 @@ impl Host {
         Net { backend: self.backend.clone() }
     }
 
-    /// The host's disk: one flat folder whose names may contain `/`.
+    /// The host's disk: a flat namespace of files, whose names may contain `/`.
     pub fn disk(&self) -> Disk {
         Disk { backend: self.backend.clone(), folder: self.folder.clone() }
     }
@@ -110,7 +112,7 @@ impl Host {
         Clock { backend: self.backend.clone() }
     }
 
-    /// The monotonic clock, as [`Clock::now`] reads it.
+    /// Reads the monotonic clock. Shorthand for [`Clock::now`].
     #[inline]
     pub fn now(&self) -> Mono {
         self.backend.now()
@@ -121,34 +123,38 @@ impl Host {
         Memory { backend: self.backend.clone() }
     }
 
-    /// A stream of random numbers. Simulated: a pure function of (seed, stream, host, boot, key), so one
-    /// more draw here shifts nothing elsewhere. Real: seeded from the operating system.
+    /// Returns a stream of random numbers. In simulation it is a pure function of (seed, stream,
+    /// host, boot, key), so sampling one stream does not affect any other. The real backend seeds
+    /// it from the operating system.
     pub fn rng(&self, stream: &'static str, key: u64) -> Rng {
         Rng::from_key(self.backend.draw_key(stream, key))
     }
 
-    /// Records a fact. Simulated: fed to the checks, the digest and the trace; real: `tracing`.
+    /// Emits an event. In simulation it goes to the checks, the digest and the trace. The real
+    /// backend logs it with `tracing`.
     pub fn emit<E: Event>(&self, event: E) {
         self.backend.emit(&event);
     }
 
-    /// Completes when a graceful stop was asked for; at once if it was asked for earlier.
+    /// Completes when a graceful shutdown is requested, or immediately if it already has been.
     pub async fn stopping(&self) {
         let _ = self.op(Op::Stopping).await;
     }
 
-    /// Leaves something in the machine's memory for the next boot, as a page cache is left; also while this
-    /// boot ends. Real: nothing is kept, for the operating system does that.
+    /// Stores a value in the host's memory for the next boot, in the way that the page cache
+    /// survives a process restart. This also works while the current boot is ending. The real
+    /// backend drops the value, because the operating system provides such caching there.
     pub fn leave<T: Any + Send>(&self, remains: T) {
         self.backend.leave(Box::new(remains));
     }
 
-    /// Takes what the last boot left, unless the machine has lost its power since.
+    /// Takes the value that the previous boot stored with [`Host::leave`], unless the host has lost
+    /// power since.
     pub fn inherit<T: Any + Send>(&self) -> Option<T> {
         Some(*self.backend.inherit()?.downcast().ok()?)
     }
 
-    /// Whether this defect is planted. Always false outside simulation.
+    /// Returns whether the injected bug `plant` is enabled. Always false outside simulation.
     pub fn planted(&self, plant: Plant) -> bool {
         cfg!(madsim) && self.backend.planted(plant.0)
     }

@@ -1,21 +1,21 @@
-//! A lock that outlives a panic. Whoever panics ends the node, and what its tasks share is then only let
-//! go, so nobody has to be told that it may be half done.
+//! A mutex that ignores poisoning. A panic ends the node, after which shared state is only dropped,
+//! so a partial update does no harm.
 //!
-//! Left out: waiting without holding the thread, for which there are the locks of `tokio`.
+//! Not supported: waiting without blocking the thread. Use tokio's locks for that.
 
 use std::sync::{self, MutexGuard, PoisonError};
 
-/// Something that several tasks share, one at a time.
+/// A blocking mutex that is not poisoned by a panic.
 #[derive(Debug, Default)]
 pub struct Mutex<T>(sync::Mutex<T>);
 
 impl<T> Mutex<T> {
-    /// Free at first.
+    /// Creates an unlocked mutex.
     pub const fn new(value: T) -> Mutex<T> {
         Mutex(sync::Mutex::new(value))
     }
 
-    /// Waits until nobody else has it.
+    /// Blocks until the lock is acquired.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

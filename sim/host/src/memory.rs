@@ -1,10 +1,11 @@
-//! What a process holds in memory, as far as its node says so. A node states volumes where they are large: a
-//! claim for what lives on, an allocation for what is rubbish as soon as it was used. The machine's profile
-//! says what they cost: with a collector what is dropped stays until a collection, which stops every thread.
+//! Memory accounting. A node declares its large memory uses: a reservation for long-lived data, or
+//! an allocation for data that becomes garbage right after use. The host's profile determines their
+//! cost. With a garbage collector, released memory stays in use until the next collection, which
+//! pauses all threads.
 //!
-//! A volume is the size of objects as the runtime would allocate them; nothing is allocated here. What a node
-//! does not state does not exist. Real, claims are counted and nothing is ever refused: the operating system
-//! and the allocator have the last word there.
+//! Sizes are those that the modelled runtime would allocate. This module allocates nothing itself,
+//! and does not count memory that a node has not declared. The real backend counts reservations but
+//! never rejects one, because the operating system and the allocator enforce the limits there.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use bytes::Bytes;
 
 use crate::backend::{Backend, ClaimId, MemoryOp, Op, ask};
 
-/// A host's memory. Cheap to clone.
+/// A host's memory accounting. Cheap to clone.
 #[derive(Clone)]
 pub struct Memory {
     pub(crate) backend: Arc<dyn Backend>,
@@ -26,43 +27,45 @@ impl std::fmt::Debug for Memory {
 }
 
 impl Memory {
-    /// Claims so many bytes for one live object. `what` names it for people.
+    /// Reserves `bytes` bytes for one live object. `what` is a human-readable label.
     ///
     /// # Errors
-    /// `OutOfMemory` if no object may be that large, or if it does not fit.
+    /// `OutOfMemory` if the size exceeds the limit for one object, or the available memory.
     pub fn claim(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
         let id = self.backend.memory(MemoryOp::Claim { what, bytes })?;
         Ok(Reservation { backend: self.backend.clone(), id, bytes })
     }
 
-    /// Allocates an object of so many bytes that nobody refers to any more.
+    /// Accounts for a short-lived object of `bytes` bytes, which immediately becomes garbage.
     ///
     /// # Errors
-    /// As [`Memory::claim`].
+    /// The same as for [`Memory::claim`].
     pub fn allocate(&self, what: &'static str, bytes: u64) -> io::Result<()> {
         self.backend.memory(MemoryOp::Allocate { what, bytes }).map(drop)
     }
 
-    /// Bytes that the process holds: what is claimed, and what is dropped and not collected yet; simulated,
-    /// also what the runtime itself needs.
+    /// Returns the process's memory usage in bytes: reservations plus uncollected garbage. In
+    /// simulation, this includes the runtime's overhead.
     pub fn used(&self) -> u64 {
         self.backend.memory(MemoryOp::Used).unwrap_or(0)
     }
 
-    /// The same bytes. Hosts that are simulated share one machine's memory: what several of them come to by
-    /// themselves, such as a value that each of them decodes, is kept once. Nobody can tell the difference.
+    /// Returns a buffer with the same contents as `bytes`. All simulated hosts share one real
+    /// machine's memory, so equal buffers, such as a value that each host decodes, are stored only
+    /// once. Nodes cannot observe the difference.
     pub fn share(&self, bytes: Bytes) -> Bytes {
         self.backend.share(bytes)
     }
 
-    /// Collects everything that nobody claims, and compacts the rest: every thread of the host stands still
-    /// meanwhile. Without a collector there is nothing to do.
+    /// Runs a full, compacting garbage collection, which pauses all threads of the host. Does
+    /// nothing if the host has no garbage collector.
     pub async fn collect(&self) {
         let _ = ask(&self.backend, Op::Collect).await;
     }
 }
 
-/// Live bytes: an object, or a collection of them. Dropping it gives them up.
+/// Memory that is reserved for a live object or a group of objects. Dropping it releases the
+/// memory.
 pub struct Reservation {
     backend: Arc<dyn Backend>,
     id: ClaimId,
@@ -70,11 +73,12 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// The claim has so many bytes from now on. What is added is one more object, what is taken away is
-    /// given up.
+    /// Resizes the reservation to `bytes`. Growth counts as one additional object, and shrinking
+    /// releases the difference.
     ///
     /// # Errors
-    /// As [`Memory::claim`] for what is added; the claim is then as it was.
+    /// The same as for [`Memory::claim`], applied to the added bytes. On error, the reservation is
+    /// unchanged.
     pub fn set(&mut self, bytes: u64) -> io::Result<()> {
         if bytes != self.bytes {
             self.backend.memory(MemoryOp::Resize { claim: self.id, bytes })?;
@@ -83,7 +87,7 @@ impl Reservation {
         Ok(())
     }
 
-    /// How many bytes it has.
+    /// The reservation's size in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -1,6 +1,7 @@
-//! Connections that carry frames. A frame is a rope with a length in front; the receiver bounds that length
-//! before it allocates. Each frame has a class word chosen by the node (`vote`, `append`), so that a fault
-//! can select traffic without knowing the protocol.
+//! Message-based connections. Each message is sent as a *frame*: a rope of bytes with a length
+//! prefix. The receiver checks the length against a limit before it allocates. The node labels each
+//! message with a class (`vote`, `append`), so that a fault can target traffic without parsing the
+//! protocol.
 
 use std::fmt;
 use std::future::Future;
@@ -14,8 +15,8 @@ use crate::backend::{
     ask,
 };
 
-/// Where to dial or listen: `n3:7000` in simulation, `127.0.0.1:7000` in reality. Simulated machines have
-/// ports for datagrams besides, `n3:53/udp`.
+/// An address to connect to or listen on: `n3:7000` in simulation, or `127.0.0.1:7000` on a real
+/// machine. Simulated hosts also have UDP ports, such as `n3:53/udp`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Addr(pub String);
 
@@ -38,14 +39,15 @@ pub struct Net {
 }
 
 impl Net {
-    /// Listens; `AddrInUse` if somebody does already.
+    /// Listens on `addr`. Fails with `AddrInUse` if it already has a listener.
     pub async fn listen(&self, addr: &Addr) -> io::Result<Listener> {
         let listen = Op::Listen { addr: addr.clone() };
         let done = ask(&self.backend, listen).await?;
         answered!(done, Number(id) => Listener { backend: self.backend.clone(), id })
     }
 
-    /// Dials. `TimedOut` after `within`, `ConnectionRefused` if the host lives and nobody listens.
+    /// Connects to `addr`. Fails with `TimedOut` after `within`, or with `ConnectionRefused` if the
+    /// host is up but has no listener.
     pub async fn dial(&self, addr: &Addr, within: Duration, style: Style) -> io::Result<Conn> {
         let op = Op::Dial { addr: addr.clone(), within, style };
         conn(&self.backend, ask(&self.backend, op).await?)
@@ -60,20 +62,20 @@ fn conn(backend: &Arc<dyn Backend>, done: Done) -> io::Result<Conn> {
     })
 }
 
-/// A place where connections arrive. Dropping it stops listening.
+/// A listener for incoming connections. Dropping it stops listening.
 pub struct Listener {
     backend: Arc<dyn Backend>,
     id: ListenerId,
 }
 
 impl Listener {
-    /// The next connection.
+    /// Waits for the next incoming connection.
     pub async fn accept(&self) -> io::Result<Conn> {
         let op = Op::Accept { listener: self.id };
         conn(&self.backend, ask(&self.backend, op).await?)
     }
 
-    /// Stops listening at once, also while somebody waits for a connection.
+    /// Stops listening immediately, even while an `accept` is pending.
     pub fn close(&self) {
         self.backend.close_listener(self.id);
     }
@@ -85,7 +87,7 @@ impl Drop for Listener {
     }
 }
 
-/// A connection: two ends that can be split.
+/// A connection, which can be split into a sending and a receiving half.
 pub struct Conn {
     peer: String,
     tx: Sender,
@@ -93,18 +95,19 @@ pub struct Conn {
 }
 
 impl Conn {
-    /// The name of the other end.
+    /// The name of the peer.
     pub fn peer(&self) -> &str {
         &self.peer
     }
 
-    /// The sending and the receiving end.
+    /// Splits the connection into its sending and receiving halves.
     pub fn split(self) -> (Sender, Receiver) {
         (self.tx, self.rx)
     }
 }
 
-/// The sending end. Dropping it half-closes: what was sent before still arrives.
+/// The sending half of a connection. Dropping it half-closes the connection. Messages that were
+/// already sent still arrive.
 pub struct Sender {
     backend: Arc<dyn Backend>,
     id: ConnId,
@@ -112,7 +115,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Sends a frame once the window has room for it. Frames are sent in the order of the calls.
+    /// Sends a message, waiting until it fits in the send window. Messages are sent in call order.
     #[inline]
     pub fn send(
         &mut self,
@@ -123,26 +126,29 @@ impl Sender {
         async move { op.await.map(drop) }
     }
 
-    /// Sends a frame if the window has room for it now.
+    /// Sends a message if it fits in the send window now.
     #[inline]
     pub fn try_send(&mut self, class: Class, frame: Chunks) -> Result<(), TrySendError> {
         self.backend.try_send(self.id, class, frame)
     }
 
-    /// Has the connection break, with `TimedOut`, once the other machine has for so long confirmed nothing of
-    /// what was sent, or had no room for more. Otherwise the operating system tries again for a quarter of an
-    /// hour, ever less often, and a cut that heals is noticed late. Where nothing is sent nothing breaks.
+    /// Sets a send timeout, like `TCP_USER_TIMEOUT`. The connection fails with `TimedOut` if, for
+    /// the duration `silence`, the peer acknowledges no sent data or has no buffer space for more.
+    /// An idle connection never times out.
+    ///
+    /// Without a timeout, the operating system retransmits with backoff for about 15 minutes, so it
+    /// is slow to notice that a partition has healed.
     pub fn give_up_after(&self, silence: Duration) {
         self.backend.give_up_after(self.id, silence);
     }
 
-    /// Half-close: the peer's `recv` ends after the frames sent so far.
+    /// Half-closes the connection. The peer's `recv` returns `None` after the messages sent so far.
     pub fn close(mut self) {
         self.closed = true;
         self.backend.close(self.id, Close::Half);
     }
 
-    /// Breaks the connection in both directions; the peer sees a reset.
+    /// Closes both directions immediately. The peer sees a reset.
     pub fn abort(mut self) {
         self.closed = true;
         self.backend.close(self.id, Close::Abort);
@@ -157,14 +163,15 @@ impl Drop for Sender {
     }
 }
 
-/// The receiving end.
+/// The receiving half of a connection.
 pub struct Receiver {
     backend: Arc<dyn Backend>,
     id: ConnId,
 }
 
 impl Receiver {
-    /// The next frame; `None` after an orderly close, an error after a reset.
+    /// Receives the next message. Returns `None` after a graceful close, and an error after a
+    /// reset.
     pub async fn recv(&mut self) -> io::Result<Option<Chunks>> {
         let done = ask(&self.backend, Op::Recv { conn: self.id }).await?;
         answered!(done, Frame(frame) => frame)

@@ -1,13 +1,14 @@
-//! Deliberate defects, by which checks prove that they catch something. A node lists its own once, with
-//! `plants!`; whoever carries those of a library as well says so with [`joined`].
+//! Injected bugs: known bugs that can be switched on, to prove that the checks detect them. A node
+//! declares its bugs once, with `plants!`. Use [`joined`] to add those of a library.
 //!
-//! Left out: how a defect shows, which the tests of the checks say.
+//! The symptoms of each bug are specified in the tests of the checks.
 
-/// A deliberate defect, by its word (`vote_before_fsync`). Plants exist in simulation only.
+/// An injected bug, identified by its name (`vote_before_fsync`). It can only be enabled in
+/// simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plant(pub &'static str);
 
-/// Two lists as one; `N` is the length of both together.
+/// Concatenates two lists of injected bugs. `N` must be their combined length.
 pub const fn joined<const N: usize>(
     first: &[(&'static str, &'static str)],
     then: &[(&'static str, &'static str)],
@@ -22,19 +23,19 @@ pub const fn joined<const N: usize>(
     all
 }
 
-/// Lists defects once: as `PLANTS`, each word with what it does, and as a struct of flags, which a node looks
-/// up when it boots.
+/// Declares a node's injected bugs. Generates `PLANTS`, a list of their names and descriptions, and
+/// a struct with one flag per bug, which the node reads at boot.
 ///
 /// ```
 /// mod plants {
 ///     host::plants! {
-///         /// What is wrong with a lamp.
+///         /// Injected bugs of a lamp.
 ///         pub(crate) struct Plants {
-///             never_dark = "it shines by day",
+///             never_dark = "the lamp never switches off",
 ///         }
 ///     }
 /// }
-/// assert_eq!(plants::PLANTS, [("never_dark", "it shines by day")]);
+/// assert_eq!(plants::PLANTS, [("never_dark", "the lamp never switches off")]);
 /// ```
 #[macro_export]
 macro_rules! plants {
@@ -45,7 +46,7 @@ macro_rules! plants {
         $(#[doc = $about])*
         pub const PLANTS: &[(&str, &str)] = &[$( (stringify!($plant), $what) ),+];
 
-        /// Which of them are planted.
+        /// One flag per injected bug, which is true if the bug is enabled.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         $vis struct $name {
             $( $vis $plant: bool, )+

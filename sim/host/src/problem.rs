@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-/// What is wrong with an input, and where.
+/// An error in an input, with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// `file:line:column`, or `--set`.
     pub place: String,
     /// The dotted key; empty for a syntax error.
     pub key: String,
-    /// What is wrong and what would be right.
+    /// The error message, including how to fix the input.
     pub text: String,
 }
 

@@ -1,20 +1,21 @@
-//! The real backend: a host on tokio and the operating system. It compiles in both worlds, because the
-//! suite in [`crate::conformance`] tests the simulated backend against it.
+//! The real backend: a host built on tokio and the operating system. It also compiles in simulation
+//! builds, because the [`crate::conformance`] suite compares the simulated backend with it.
 //!
-//! Every named thread is one OS thread with a single-threaded runtime, so "while one task holds the
-//! thread no other task of it is polled" needs no machinery here and `Op::Hold` completes at once:
-//! the job itself takes the time. A task that blocks parks its OS thread. Sockets, timers and file
-//! operations live on one small shared runtime. An operation is a boxed future under its ticket;
-//! polling the ticket polls the future.
+//! Each named thread is an OS thread with a single-threaded runtime, so a task that occupies its
+//! thread automatically excludes the others. `Op::Hold` therefore completes immediately, and the
+//! job itself takes the time. A task that blocks parks its OS thread. Sockets, timers and file
+//! operations run on one small shared runtime. Each operation is a boxed future stored under its
+//! ticket, and polling the ticket polls the future.
 //!
-//! Sleeps have the resolution of tokio's timer (1 ms, never early), which stands while the machine
-//! sleeps; the monotonic clock does not (`clock`). `planted` is false, work has no
-//! price, random streams begin at the operating system's entropy. A panic ends its task, is
-//! recorded, and asks the machine to stop; the process decides what to do about it. A node that tries
-//! the same again and again fills no log: a line that repeats the last one is said once a minute.
+//! Sleeps use tokio's timer, which has 1 ms resolution and is never early. It pauses while the
+//! machine is suspended, unlike the monotonic clock (see `clock`). Injected bugs are disabled, CPU
+//! costs are ignored, and random streams are seeded from the operating system. A panic ends its
+//! task, is recorded, and triggers a stop request, which the process decides how to handle. A log
+//! line that repeats the previous one is printed only once a minute, so that a retry loop cannot
+//! flood the log.
 //!
-//! A machine is one boot. After `shutdown` (or a drop) every operation of it starts nothing: its own
-//! tasks wait until they are dropped, all others get an error.
+//! A [`Machine`] represents one boot. After it is shut down or dropped, no operation starts. Its
+//! tasks stay pending until they are dropped, and all other callers get an error.
 
 mod builder;
 mod clock;
@@ -54,19 +55,19 @@ use memory::Claims;
 use net::Sockets;
 use threads::Threads;
 
-/// How long `shutdown` waits for a job on a thread, and then for file operations in progress.
+/// How long `shutdown` waits for running jobs, and then again for file operations in progress.
 const LAST_JOBS: Duration = Duration::from_secs(10);
-/// When a line of a node's story is said again that has come all the time.
+/// The minimum interval between identical, consecutive log lines of timeline events.
 const AGAIN: Duration = Duration::from_secs(60);
 
 /// An operation in progress.
 type Running = Pin<Box<dyn Future<Output = io::Result<Done>> + Send>>;
 
-/// What an operation came to at its submission.
+/// The state of a submitted operation.
 enum Step {
     Ready(io::Result<Done>),
     Running(Running),
-    /// A task blocks its thread: nothing to do but to wake it when the boot ends.
+    /// A task is blocking its thread. It only has to be woken when the boot ends.
     Blocked,
 }
 
@@ -110,12 +111,12 @@ impl Machine {
         Ok(Machine { backend, runtime: Some(runtime) })
     }
 
-    /// Describes a machine whose files live under `data_dir`.
+    /// Returns a builder for a machine that stores its files under `data_dir`.
     pub fn builder(name: &str, data_dir: PathBuf) -> Builder {
         Builder { data_dir: Some(data_dir), ..Machine::diskless(name) }
     }
 
-    /// Describes a machine without a disk, for clients: every operation on files fails.
+    /// Returns a builder for a machine without a disk, for clients. All file operations on it fail.
     pub fn diskless(name: &str) -> Builder {
         let limits = Limits {
             max_frame: 64 << 20,
@@ -134,12 +135,12 @@ impl Machine {
         }
     }
 
-    /// The machine as a node sees it.
+    /// Returns the [`Host`] handle to pass to a node.
     pub fn host(&self) -> Host {
         Host::new(self.backend())
     }
 
-    /// The backend itself, for those who wrap it.
+    /// Returns the backend, for callers that wrap it.
     pub fn backend(&self) -> Arc<dyn Backend> {
         self.backend.clone()
     }
@@ -149,29 +150,30 @@ impl Machine {
         self.backend()
     }
 
-    /// Asks for a graceful stop: `Host::stopping` completes.
+    /// Requests a graceful shutdown, which completes `Host::stopping`.
     pub fn stop(&self) {
         self.backend.stop.send_replace(true);
     }
 
-    /// How often the operating system has said that bytes or names are durable: once per `sync`
-    /// that succeeded, once per folder that a `sync_dir` has synced.
+    /// The number of successful fsyncs: one per `sync`, and one per directory that `sync_dir` has
+    /// fsynced.
     pub fn syncs(&self) -> u64 {
         self.backend.files.as_ref().map_or(0, Files::syncs)
     }
 
-    /// Whether something listens at this address here.
+    /// Returns whether this machine has a listener on `addr`.
     pub fn listens_at(&self, addr: &Addr) -> bool {
         self.backend.sockets.listens_at(addr)
     }
 
-    /// The panics of tasks so far, as `task: message`.
+    /// Returns the task panics so far, each formatted as `task: message`.
     pub fn panics(&self) -> Vec<String> {
         self.backend.threads.panics()
     }
 
-    /// Waits until all frames taken by `send` went to the operating system, at most `within`. For
-    /// the end of a process, so that last answers are not lost; do not call it from a task.
+    /// Blocks until all messages accepted by `send` have been passed to the operating system, or
+    /// until `within` elapses. Call it before the process exits, so that the last responses are not
+    /// lost. Do not call it from a task.
     pub fn settle(&self, within: Duration) {
         let deadline = Instant::now() + within;
         while self.backend.sockets.queued() && Instant::now() < deadline {
@@ -179,22 +181,24 @@ impl Machine {
         }
     }
 
-    /// Ends this boot: tasks are dropped, connections broken, file operations in progress awaited
-    /// (a bounded time). What was not yet sent or begun is lost. Do not call it from a task.
+    /// Ends this boot. Drops all tasks, closes all connections, and waits a limited time for file
+    /// operations in progress. Unsent messages and operations that have not started are lost. Do
+    /// not call it from a task.
     pub fn shutdown(mut self) {
         self.end(Some(LAST_JOBS));
     }
 
     fn end(&mut self, patience: Option<Duration>) {
         let Some(runtime) = self.runtime.take() else { return };
-        // The write lock also waits for polls in progress: a timer must not be polled on a dead
-        // runtime.
+        // Taking the write lock also waits for polls in progress. A timer must not be polled after
+        // its runtime has shut down.
         *self.backend.over.write().unwrap_or_else(PoisonError::into_inner) = true;
         self.backend.files.iter().for_each(Files::end);
         let slots = std::mem::take(&mut locked(&self.backend.tickets).slots);
         let (blocked, others): (HashMap<Ticket, Slot>, HashMap<Ticket, Slot>) =
             slots.into_iter().partition(|(_, slot)| matches!(slot.step, Step::Blocked));
-        // A parked thread could not drop its tasks; it asks once more and is told.
+        // A parked thread cannot drop its tasks. Wake it, so that it polls again and sees that the
+        // boot has ended.
         let parked: Vec<Waker> = blocked.values().filter_map(|slot| slot.waker.clone()).collect();
         locked(&self.backend.tickets).slots.extend(blocked);
         parked.into_iter().for_each(Waker::wake);
@@ -206,7 +210,8 @@ impl Machine {
             None => runtime.shutdown_background(),
         }
         self.backend.files.iter().for_each(Files::unlock);
-        // Others may wait for operations of this boot; they learn that it is over.
+        // Wake outside callers that are waiting for this boot's operations, so that they get an
+        // error.
         wakers.into_iter().for_each(Waker::wake);
     }
 }
@@ -237,7 +242,7 @@ struct RealBackend {
     threads: Threads,
     files: Option<Files>,
     sockets: Arc<Sockets>,
-    /// The last line of the node's story, and when it was said.
+    /// The last timeline event that was logged, and when.
     told: Mutex<Option<(String, Instant)>>,
     hears: Option<fn(&dyn Event)>,
     stop: watch::Sender<bool>,
@@ -245,7 +250,8 @@ struct RealBackend {
 }
 
 impl RealBackend {
-    /// Whether a line of the story is to be said: not if it only repeats the last one.
+    /// Returns whether to log a timeline event. Suppresses a line that repeats the previous one
+    /// within `LOG_REPEAT_INTERVAL`.
     fn is_news(&self, line: &str) -> bool {
         let mut told = locked(&self.told);
         let now = Instant::now();
@@ -279,7 +285,7 @@ impl RealBackend {
                     Ok(Done::Unit)
                 }))
             }
-            // In reality the job that follows takes the time, and there is no collector.
+            // On a real machine the job itself takes the time, and there is no garbage collector.
             Op::Hold { .. } | Op::Collect => Step::Ready(Ok(Done::Unit)),
             Op::Block { .. } => Step::Blocked,
             Op::Join { task } => self.threads.join(task),
@@ -288,7 +294,7 @@ impl RealBackend {
             file_op => match &self.files {
                 Some(files) => files.start(file_op),
                 None => {
-                    let text = "this machine has no disk";
+                    let text = "this host has no disk";
                     Step::Ready(Err(io::Error::new(io::ErrorKind::Unsupported, text)))
                 }
             },
@@ -321,18 +327,18 @@ impl Backend for RealBackend {
 
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
         let over = self.over();
-        // Taken out while it is polled, so that no other ticket waits for the lock meanwhile.
+        // Remove the slot while polling it, so that other tickets do not wait for the lock.
         let slot = locked(&self.tickets).slots.remove(&ticket);
         if *over {
-            // A task of this boot is about to be dropped, and must not go on until then: it might never
-            // let go of its thread. Only one that parks has to be told.
+            // This boot's tasks are about to be dropped. Keep them pending until then, because a
+            // task that continued might never yield its thread. Only a parked task needs the error.
             let parks = slot.is_some_and(|slot| matches!(slot.step, Step::Blocked));
             if self.threads.run_here() && !parks {
                 return Poll::Pending;
             }
             return Poll::Ready(Err(boot_over()));
         }
-        let slot = slot.expect("a ticket is polled until it is ready and no longer");
+        let slot = slot.expect("a ticket is not polled after it is ready");
         let mut running = match slot.step {
             Step::Ready(outcome) => return Poll::Ready(outcome),
             Step::Running(running) => running,
@@ -342,7 +348,7 @@ impl Backend for RealBackend {
                 return Poll::Pending;
             }
         };
-        // Whoever polls, sockets and timers belong to the IO runtime.
+        // Sockets and timers belong to the I/O runtime, whichever thread polls them.
         let _io = self.io.enter();
         match running.as_mut().poll(cx) {
             Poll::Ready(outcome) => Poll::Ready(outcome),
@@ -356,7 +362,7 @@ impl Backend for RealBackend {
 
     fn forget(&self, ticket: Ticket) {
         let slot = locked(&self.tickets).slots.remove(&ticket);
-        // Dropped here, outside the lock: a future's drop may wake others.
+        // Drop the slot outside the lock, because dropping a future may wake other tasks.
         drop(slot);
     }
 
@@ -413,7 +419,7 @@ impl Backend for RealBackend {
     }
 
     fn draw_key(&self, stream: &'static str, key: u64) -> [u8; 32] {
-        // The keys of std's hash maps come from the operating system, anew for each process.
+        // `RandomState` is seeded by the operating system, differently in each process.
         static ENTROPY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
         let part = |i: u8| ENTROPY.hash_one((&self.name, stream, key, i)).to_le_bytes();
         let mut out = [0; 32];
@@ -435,7 +441,7 @@ impl Backend for RealBackend {
         let host = &*self.name;
         let source = event.source();
         let word = event.word();
-        // The text is built only if somebody listens.
+        // Format the text only if its log level is enabled.
         match event.weight() {
             _ if event.warns() => {
                 warn!(target: "wavetank", host, source, word, "{}", event.text());
@@ -461,8 +467,8 @@ impl Backend for RealBackend {
     }
 }
 
-/// Sleeps in steps of at most a day, because a deadline may lie centuries away, and checks the
-/// clock at the end: never early.
+/// Sleeps until `until`, in steps of at most a day, because a deadline may be centuries away.
+/// Checks the clock after each step, so it never returns early.
 async fn sleep(clocks: Clocks, until: Mono) -> io::Result<Done> {
     loop {
         let now = clocks.now();
@@ -475,10 +481,11 @@ async fn sleep(clocks: Clocks, until: Mono) -> io::Result<Done> {
 }
 
 fn boot_over() -> io::Error {
-    io::Error::other("this boot of the machine has ended")
+    io::Error::other("the host has shut down")
 }
 
-/// Nothing is left half-changed under these locks, so a panic elsewhere does not spoil them.
+/// Locks `mutex`, ignoring poisoning. No critical section in this backend leaves its data partly
+/// updated.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

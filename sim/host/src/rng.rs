@@ -1,6 +1,6 @@
-//! Random numbers by name. A stream is ChaCha12 under a key that the backend derives from (seed, stream,
-//! host, boot, key); two streams have nothing to do with each other.
-//! Ranges are drawn without bias and without floating point, so a stream reads the same on every machine.
+//! Named random streams. Each stream is ChaCha12 with a key that the backend derives from (seed,
+//! stream, host, boot, key), so streams are independent of each other. Ranges are sampled without
+//! bias and without floating point, so a stream gives the same results on every machine.
 
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
@@ -10,24 +10,24 @@ use rand_chacha::rand_core::{RngCore, SeedableRng};
 pub struct Rng(ChaCha12Rng);
 
 impl Rng {
-    /// The stream under this key.
+    /// Creates the stream for `key`.
     #[inline]
     pub fn from_key(key: [u8; 32]) -> Rng {
         Rng(ChaCha12Rng::from_seed(key))
     }
 
-    /// 64 random bits.
+    /// Returns 64 random bits.
     #[inline]
     pub fn bits(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// Uniform in `0..n`, without bias.
+    /// Samples uniformly from `0..n`, without bias.
     ///
     /// # Panics
     /// If `n` is zero.
     pub fn below(&mut self, n: u64) -> u64 {
-        assert!(n > 0, "an empty range has no member");
+        assert!(n > 0, "cannot sample from an empty range");
         let zone = u64::MAX - u64::MAX % n;
         loop {
             let bits = self.bits();
@@ -37,24 +37,24 @@ impl Rng {
         }
     }
 
-    /// Uniform in `low..=high`.
+    /// Samples uniformly from `low..=high`.
     ///
     /// # Panics
     /// If `low > high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
-        assert!(low <= high, "range {low}..={high}");
+        assert!(low <= high, "cannot sample from the empty range {low}..={high}");
         match (high - low).checked_add(1) {
             Some(n) => low + self.below(n),
             None => self.bits(),
         }
     }
 
-    /// True in `ppm` of a million draws.
+    /// Returns true with a probability of `ppm` parts per million.
     pub fn chance(&mut self, ppm: u32) -> bool {
         self.below(1_000_000) < u64::from(ppm)
     }
 
-    /// Fills a slice.
+    /// Fills `out` with random bytes.
     pub fn fill(&mut self, out: &mut [u8]) {
         self.0.fill_bytes(out);
     }

@@ -1,9 +1,10 @@
-//! Text as people and their editors save it: UTF-8, with or without a byte order mark, or UTF-16 of either
-//! byte order with its mark; lines that end with LF or with CRLF. Both programs read every text that
-//! somebody may have written through this, so a file means the same whoever saved it.
+//! Reads text files in the encodings that editors use: UTF-8 with or without a byte order mark
+//! (BOM), or UTF-16 of either byte order with a BOM. Lines may end in LF or CRLF. The simulator and
+//! the node binary read all user-written files through this module, so a file's meaning does not
+//! depend on the editor.
 //!
-//! What is no text is refused with what it seems to be. Left out: code pages, which no file names, and
-//! UTF-16 without its mark: either could only be guessed.
+//! Other content is rejected with an error that names the likely cause. Not supported: legacy code
+//! pages and UTF-16 without a BOM, because both could only be guessed.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -11,36 +12,36 @@ use std::path::Path;
 
 use crate::problem::Problem;
 
-/// Largest input file, in bytes of UTF-8.
+/// The maximum size of an input file, in bytes of UTF-8.
 pub const FILE_MAX: usize = 1 << 20;
 
-/// UTF-16 is decoded in pieces of so many bytes; an even number.
+/// The number of bytes of UTF-16 that are decoded at a time. Must be even.
 const PIECE: u64 = 64 << 10;
 
-/// Why a file is not read.
+/// The reason why a text file could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unread {
-    /// The operating system would not: a sentence that begins with the file's name.
+    /// An I/O error. The message starts with the file's name.
     Io(String),
-    /// It is too large, or no text.
+    /// The file is too large, or is not valid text.
     Data(Problem),
 }
 
-/// Whether a word is the path of a TOML file, in whatever case its ending is written.
+/// Returns whether `word` has the extension `.toml`, ignoring case.
 pub fn is_toml(word: &str) -> bool {
     stem(word).is_some()
 }
 
-/// The name of a TOML file without its ending.
+/// Returns `name` without its `.toml` extension, or `None` if it does not have that extension.
 pub fn stem(name: &str) -> Option<&str> {
     let (stem, ending) = name.rsplit_once('.')?;
     ending.eq_ignore_ascii_case("toml").then_some(stem)
 }
 
-/// A file as one text whose lines end with LF.
+/// Reads a text file, and converts CRLF line endings to LF.
 ///
 /// # Errors
-/// It cannot be read, is larger than `FILE_MAX`, or is no text.
+/// If the file cannot be read, is larger than `FILE_MAX`, or is not valid text.
 pub fn read(path: &Path) -> Result<String, Unread> {
     let name = path.display().to_string();
     let at = |place, text| Unread::Data(Problem { place, key: String::new(), text });
@@ -51,17 +52,18 @@ pub fn read(path: &Path) -> Result<String, Unread> {
     };
     let file = File::open(path).map_err(cannot)?;
     let mut bytes = Vec::new();
-    // A byte beyond the bound is enough to be refused.
+    // Reading one byte past the limit is enough to detect an oversized file.
     let mut most = decoded(BufReader::new(file)).map_err(cannot)?.take(FILE_MAX as u64 + 1);
     most.read_to_end(&mut bytes).map_err(cannot)?;
     if bytes.len() > FILE_MAX {
-        return Err(data(format!("too large; a file may have {FILE_MAX} bytes")));
+        return Err(data(format!("too large; the limit is {FILE_MAX} bytes")));
     }
     let text = checked(bytes).map_err(|(place, why)| at(format!("{name}:{place}"), why))?;
     Ok(if text.contains('\r') { text.replace("\r\n", "\n") } else { text })
 }
 
-/// Bytes as text, or the place where they are none, `line:column`, and what they are instead.
+/// Validates `bytes` as text. The error contains the `line:column` of the first invalid byte, and a
+/// message.
 fn checked(bytes: Vec<u8>) -> Result<String, (String, String)> {
     let place = |before: &[u8]| {
         let line = before.iter().filter(|b| **b == b'\n').count() + 1;
@@ -69,7 +71,8 @@ fn checked(bytes: Vec<u8>) -> Result<String, (String, String)> {
         format!("{line}:{}", String::from_utf8_lossy(last).chars().count() + 1)
     };
     if let Some(at) = bytes.iter().position(|b| *b == 0) {
-        let why = "a zero byte: this is no text, or UTF-16 without its mark; save it as UTF-8";
+        let why = "found a NUL byte: the file is binary, or UTF-16 without a byte order mark; save it \
+             as UTF-8";
         return Err((place(&bytes[..at]), why.to_string()));
     }
     String::from_utf8(bytes).map_err(|why| {
@@ -79,11 +82,12 @@ fn checked(bytes: Vec<u8>) -> Result<String, (String, String)> {
     })
 }
 
-/// Tells offsets as places. Every value has one, so lines are counted once and not for each.
+/// Converts byte offsets to `file:line:column`. Every value needs a location, so line starts are
+/// computed only once.
 pub(crate) struct Places<'a> {
     file: &'a str,
     text: &'a str,
-    /// Where each line begins.
+    /// The byte offset at which each line starts.
     lines: Vec<usize>,
 }
 
@@ -101,10 +105,10 @@ impl<'a> Places<'a> {
     }
 }
 
-/// What a reader holds as UTF-8 without a mark, read as it is asked for.
+/// Wraps `from` in a reader that lazily decodes it to UTF-8 without a byte order mark.
 ///
 /// # Errors
-/// Those of the reader.
+/// Any error from the underlying reader.
 pub fn decoded<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let mut head = Vec::new();
     from.by_ref().take(3).read_to_end(&mut head)?;
@@ -121,11 +125,11 @@ pub fn decoded<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 
     })
 }
 
-/// UTF-16 that is read as UTF-8.
+/// A reader that transcodes UTF-16 to UTF-8.
 struct Utf16<R> {
     from: R,
     big: bool,
-    /// What was decoded last.
+    /// The most recently decoded chunk.
     text: Cursor<Vec<u8>>,
 }
 
@@ -138,16 +142,18 @@ impl<R: Read> Utf16<R> {
         };
         let mut bytes = Vec::new();
         self.from.by_ref().take(PIECE).read_to_end(&mut bytes)?;
-        // A character of two units is not cut in half.
+        // Do not split a surrogate pair.
         if bytes.chunks_exact(2).next_back().is_some_and(|last| unit(last) & 0xfc00 == 0xd800) {
             self.from.by_ref().take(2).read_to_end(&mut bytes)?;
         }
         if bytes.len() % 2 == 1 {
-            return Err(wrong("its mark says UTF-16, but it ends within a character"));
+            return Err(wrong(
+                "invalid UTF-16: the file ends in the middle of a character; save it as UTF-8",
+            ));
         }
         let text: Result<String, _> = char::decode_utf16(bytes.chunks_exact(2).map(unit)).collect();
         text.map(String::into_bytes)
-            .map_err(|_| wrong("its mark says UTF-16, but half of a character stands alone in it"))
+            .map_err(|_| wrong("invalid UTF-16: unpaired surrogate; save the file as UTF-8"))
     }
 }
 
@@ -160,7 +166,7 @@ impl<R: Read> Read for Utf16<R> {
     }
 }
 
-/// A word as a shell takes it.
+/// Quotes `word` for use as a shell argument, if it needs quoting.
 pub fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./=:,%+@".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -175,7 +181,7 @@ mod tests {
 
     use super::*;
 
-    /// As editors save a text: name and bytes.
+    /// Returns `text` in each supported encoding, as (encoding name, bytes).
     fn saved(text: &str) -> Vec<(&'static str, Vec<u8>)> {
         let wide = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
             std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(bytes).collect()
@@ -209,34 +215,34 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_refused_by_its_name_and_cause() {
+    fn invalid_text_is_rejected_with_location_and_cause() {
         assert!(why(b"a = 1\nb = \"\xe9\"\n").contains(":2:6: not UTF-8 after byte 11; save"));
-        assert!(why(b"a\0 \0=\0").contains(":1:2: a zero byte"));
-        assert!(why(b"\xff\xfea").contains(": its mark says UTF-16, but it ends within"));
-        assert!(why(b"\xff\xfe\x00\xd8a\0").contains("half of a character stands alone"));
-        assert!(why(&vec![b'#'; FILE_MAX + 1]).contains("a file may have 1048576 bytes"));
+        assert!(why(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
+        assert!(why(b"\xff\xfea").contains(": invalid UTF-16: the file ends in the middle"));
+        assert!(why(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
+        assert!(why(&vec![b'#'; FILE_MAX + 1]).contains("the limit is 1048576 bytes"));
         assert_eq!(file(&vec![b'#'; FILE_MAX]).map(|text| text.len()), Ok(FILE_MAX));
         assert!(matches!(read(Path::new("/nowhere/x.toml")), Err(Unread::Io(why)) if
             why.starts_with("/nowhere/x.toml: ")));
     }
 
     #[test]
-    fn a_path_is_known_by_its_ending() {
+    fn toml_path_is_recognised_by_extension() {
         assert!(["a.toml", "dir/small.TOML", "x.Toml"].into_iter().all(is_toml));
         assert!(["toml", "a.tom", "a.toml/b", "swarm"].into_iter().all(|word| !is_toml(word)));
     }
 
     proptest! {
         #[test]
-        fn a_text_means_the_same_however_it_was_saved(text in "[^\0\r\u{feff}]{0,40}") {
+        fn all_encodings_decode_to_the_same_text(text in "[^\0\r\u{feff}]{0,40}") {
             for (how, bytes) in saved(&text) {
                 prop_assert_eq!(file(&bytes), Ok(text.clone()), "{}", how);
             }
         }
 
-        /// Pieces end anywhere, also between the two units of a character.
+        /// A chunk can end anywhere, even inside a surrogate pair.
         #[test]
-        fn long_texts_are_decoded_in_pieces(before in 0usize..3, extra in 0usize..9) {
+        fn long_texts_are_decoded_in_chunks(before in 0usize..3, extra in 0usize..9) {
             let text = format!("{}{}", "a".repeat(before), "\u{1f30a}".repeat(PIECE as usize / 4 + extra));
             for (how, bytes) in saved(&text) {
                 let mut out = String::new();

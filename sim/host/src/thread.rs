@@ -1,7 +1,8 @@
-//! Named threads. A task belongs to one thread from its spawn on; while one task of a thread holds it in
-//! [`Thread::run`] or [`Thread::block`], no other task of that thread is polled. That is the whole of
-//! snapshot starvation: a long `run` on the thread whose other task answers heartbeats. `run` needs a core
-//! as well, `block` does not: it is a system call that has not returned.
+//! Named threads. A task stays on the thread on which it was spawned. While a task occupies its
+//! thread in [`Thread::run`] or [`Thread::block`], no other task on that thread is polled. This
+//! models snapshot starvation, for example: a long `run` delays the task that responds to
+//! heartbeats on the same thread. `run` also occupies a core. `block` does not, because it models a
+//! blocking syscall.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,13 +14,14 @@ use tokio_real::task::unconstrained;
 
 use crate::backend::{Asked, Backend, Op, TaskId, ThreadId, ask};
 
-/// An amount of work of a named kind. Simulated, the profile's price list turns it into time on thread and
-/// core (`[cost.snapshot_serialize] base, per_mb`); a kind without a price is free. Real: ignored.
+/// An amount of CPU work of a named kind. In simulation, the profile's costs
+/// (`[cost.snapshot_serialize] base, per_mb`) convert it into time on a thread and a core. A kind
+/// without a cost takes no time. The real backend ignores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Work {
-    /// The word under which the profile lists the price.
+    /// The name under which the profile lists the cost.
     pub kind: &'static str,
-    /// How many bytes are worked on.
+    /// The number of bytes processed.
     pub bytes: u64,
 }
 
@@ -31,8 +33,8 @@ pub struct Thread {
 }
 
 impl Thread {
-    /// Starts a task on this thread. A panic in it ends this boot of the node, and nothing else; the task
-    /// ends with the boot.
+    /// Spawns a task named `what` on this thread. The task is dropped when the boot ends. A panic
+    /// in it ends this boot of the node, but does not affect other hosts.
     pub fn spawn(
         &self,
         what: &'static str,
@@ -42,24 +44,26 @@ impl Thread {
         Task { backend: self.backend.clone(), id }
     }
 
-    /// Runs `work`, which takes as long as the profile says (simulated) or as it takes (real). Call it from a
-    /// task of this thread.
+    /// Runs `job`, occupying this thread. In simulation it takes the time that the profile gives
+    /// for `work`. On a real machine it takes its actual time. Call it from a task on this thread.
     pub async fn run<R>(&self, work: Work, job: impl FnOnce() -> R) -> R {
         let _ = ask(&self.backend, Op::Hold { thread: self.id, work }).await;
         job()
     }
 
-    /// The outcome of `work`, for which the calling task holds the thread: no other task of it is polled
-    /// before `work` has ended, as in a plain system call. Call it from a task of this thread.
+    /// Awaits `work` while blocking this thread, like a blocking syscall. No other task on the
+    /// thread is polled until `work` completes. Call it from a task on this thread.
     ///
-    /// Waiting for a file, a timer or a connection is fine; whoever drives those is elsewhere. A future
-    /// that needs another task of the same thread waits for ever. Real, the operating system's thread is
-    /// parked inside one poll, so neither `cancel` nor a time limit around this call cuts it short; put the
-    /// limit inside. Simulated, dropping the future lets go of the thread at once.
+    /// `work` may wait for files, timers and connections, which are driven elsewhere. It deadlocks
+    /// if it depends on another task on the same thread.
+    ///
+    /// On a real machine, the OS thread is parked inside a single poll, so neither `cancel` nor a
+    /// timeout around this call can interrupt it. Put the timeout inside `work`. In simulation,
+    /// dropping the future releases the thread immediately.
     pub async fn block<T>(&self, work: impl Future<Output = T>) -> T {
         let hold = ask(&self.backend, Op::Block { thread: self.id });
         let mut hold = std::pin::pin!(hold);
-        // A parked thread has nobody to yield to, so tokio must not ask it to.
+        // A parked thread cannot yield to other tasks, so disable tokio's cooperative budget.
         let mut work = std::pin::pin!(unconstrained(work));
         let parks = self.backend.parks();
         let mut over = false;
@@ -72,14 +76,15 @@ impl Thread {
                 over = outcome.is_pending();
                 return outcome;
             }
-            // The hold comes first, so that it covers the first poll of the work.
+            // Poll `hold` first, so that the thread is already reserved when `work` is first
+            // polled.
             let _ = hold.as_mut().poll(cx);
             work.as_mut().poll(cx)
         })
         .await
     }
 
-    /// Lets the other tasks of the thread have a turn.
+    /// Yields to the other tasks on this thread.
     pub async fn yield_now(&self) {
         struct Once(bool);
         impl Future for Once {
@@ -97,7 +102,7 @@ impl Thread {
     }
 }
 
-/// Wakes an OS thread that is parked until some future goes on.
+/// A waker that unparks an OS thread.
 struct Parked {
     thread: std::thread::Thread,
     woken: AtomicBool,
@@ -110,8 +115,8 @@ impl Wake for Parked {
     }
 }
 
-/// Parks this OS thread until `work` has ended. Pending only if the boot ended first: then the task is to
-/// be dropped, and its thread must be free for that.
+/// Parks this OS thread until `work` completes. Returns `Pending` only if the boot ends first, to
+/// free the thread so that it can drop the task.
 fn park<T>(mut hold: Pin<&mut Asked<'_>>, mut work: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
     let parked = Arc::new(Parked { thread: std::thread::current(), woken: AtomicBool::new(false) });
     let waker = Waker::from(parked.clone());
@@ -129,25 +134,25 @@ fn park<T>(mut hold: Pin<&mut Asked<'_>>, mut work: Pin<&mut impl Future<Output 
     }
 }
 
-/// A spawned task. Dropping the handle lets it run on.
+/// A handle to a spawned task. Dropping it detaches the task, which keeps running.
 pub struct Task {
     backend: Arc<dyn Backend>,
     id: TaskId,
 }
 
 impl Task {
-    /// Waits until the task has ended, however it ended.
+    /// Waits until the task has completed, panicked or been cancelled.
     pub async fn join(self) {
         let _ = ask(&self.backend, Op::Join { task: self.id }).await;
     }
 
-    /// Ends the task.
+    /// Cancels the task.
     pub fn cancel(self) {
         self.backend.cancel(self.id);
     }
 }
 
-/// Tasks that end with whoever holds this.
+/// A set of tasks that are cancelled when this value is dropped.
 pub struct Until(pub Vec<Task>);
 
 impl Drop for Until {

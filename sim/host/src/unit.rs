@@ -1,6 +1,7 @@
-//! Quantities with units: parsing, printing, and the refusal of bare numbers. Everything is an integer of
-//! the smallest unit (nanoseconds, bytes, parts per million): floating point differs between libms.
-//! What is shown is what is parsed: every `show` gives text that its `parse` takes back unchanged.
+//! Parses and formats quantities with units. Durations, sizes and rates without a unit are
+//! rejected. Every value is an integer in the smallest unit (nanoseconds, bytes, parts per
+//! million), because floating-point results differ between maths libraries. Formatting is lossless:
+//! the output of each `show` function parses back to the same value.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -28,56 +29,58 @@ const SIZES: [(&str, u64); 10] = [
     ("TiB", 1 << 40),
 ];
 
-/// Bytes.
+/// A size in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Size(pub u64);
 
-/// Bytes per second.
+/// A rate in bytes per second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Rate(pub u64);
 
-/// Parts per million.
+/// A fraction in parts per million.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ratio(pub u32);
 
-/// A range of durations from which one is drawn, or a pair of bounds; a single duration is both.
+/// An inclusive range of durations, used for random sampling or as a pair of bounds. For a single
+/// duration, `min` equals `max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Span {
-    /// The lower end.
+    /// The lower bound, inclusive.
     pub min: Duration,
-    /// The upper end, inclusive.
+    /// The upper bound, inclusive.
     pub max: Duration,
 }
 
-/// A distribution given by quantiles and read by straight lines between them: integer arithmetic, so that
-/// it is the same on every machine. `p0 60us, p50 90us, p99 400us, p100 2ms`.
+/// A distribution of durations that is defined by quantiles, such as
+/// `p0 60us, p50 90us, p99 400us, p100 2ms`. Values between quantiles are interpolated linearly,
+/// with integer arithmetic, so that results are the same on every machine.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Quantiles(Arc<[(u32, u64)]>);
 
 impl Quantiles {
-    /// Always the same duration.
+    /// Creates a distribution that always yields `d`.
     pub fn constant(d: Duration) -> Quantiles {
         let ns = nanos(d);
         Quantiles(Arc::new([(0, ns), (1_000_000, ns)]))
     }
 
-    /// Whether it is no time at all, ever.
+    /// Returns whether the distribution always yields zero.
     pub fn is_zero(&self) -> bool {
         self.0.last().is_none_or(|(_, ns)| *ns == 0)
     }
 
-    /// The value under a uniform draw of 64 bits, in nanoseconds.
+    /// Maps 64 uniformly random bits to a sample, in nanoseconds.
     pub fn at(&self, draw: u64) -> u64 {
         let p = ((draw >> 32) * 1_000_000) >> 32;
         self.at_ppm(p)
     }
 
-    /// The same distribution with every value, in nanoseconds, replaced; `change` keeps their order.
+    /// Applies `change` to every value, in nanoseconds. `change` must preserve their order.
     pub fn map(&self, change: impl Fn(u64) -> u64) -> Quantiles {
         Quantiles(self.0.iter().map(|(ppm, ns)| (*ppm, change(*ns))).collect())
     }
 
-    /// The quantile at `p` parts per million, in nanoseconds.
+    /// Returns the quantile at `p` parts per million, in nanoseconds.
     pub fn at_ppm(&self, p: u64) -> u64 {
         for pair in self.0.windows(2) {
             let (p0, v0) = pair[0];
@@ -91,17 +94,17 @@ impl Quantiles {
     }
 }
 
-/// A duration in nanoseconds; saturates after 584 years.
+/// Converts a duration to nanoseconds, saturating at 584 years.
 #[inline]
 pub fn nanos(d: Duration) -> u64 {
     u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Everything that a quantity can be.
+/// The range that allows any value.
 const ANY: RangeInclusive<u64> = 0..=u64::MAX;
 
-/// Splits `12.5ms` into thousandths-exact parts and scales by the unit. What is `allowed` decides only which
-/// unit a bare number is advised to take.
+/// Parses a number with a unit, such as `12.5ms`, exactly into the smallest unit. `allowed` is only
+/// used to suggest a unit if it is missing.
 fn quantity(
     text: &str,
     units: &[(&str, u64)],
@@ -114,11 +117,14 @@ fn quantity(
     let (number, unit) = text.split_at(digits_end);
     let unit = unit.trim();
     if number.is_empty() {
-        return Err(format!("`{text}` is not a quantity; write for example \"{example}\""));
+        return Err(format!(
+            "`{text}` is not a number with a unit; write for example \"{example}\""
+        ));
     }
     let known: Vec<&str> = units.iter().map(|u| u.0).collect();
     if unit.is_empty() {
-        // The third is what is meant most, the greater ones come next.
+        // Suggest the third unit (ms or kB) first, because it is the most likely, and then the
+        // larger ones.
         let mut likely = units[2..].iter().chain(&units[..2]);
         let fits = |u: &&(&str, u64)| decimal(number, u.1).is_some_and(|n| allowed.contains(&n));
         let advice = likely.find(fits).map(|u| format!("; write \"{number}{}\"", u.0));
@@ -126,12 +132,14 @@ fn quantity(
         return Err(format!("`{text}` has no unit{advice} (units: {})", known.join(" ")));
     }
     let Some(&(_, scale)) = units.iter().find(|u| u.0 == unit) else {
-        return Err(format!("`{unit}` is not a unit here (units: {})", known.join(" ")));
+        return Err(format!("`{unit}` is not a valid unit here (units: {})", known.join(" ")));
     };
-    decimal(number, scale).ok_or_else(|| format!("`{text}` is not a number this program can hold"))
+    decimal(number, scale)
+        .ok_or_else(|| format!("`{text}` is too large, too precise or not a valid number"))
 }
 
-/// `1.25` times `scale`, exactly; digits beyond the scale's resolution are refused.
+/// Multiplies a decimal such as `1.25` by `scale`, exactly. Returns `None` if the result is not an
+/// integer that fits in a `u64`.
 fn decimal(number: &str, scale: u64) -> Option<u64> {
     let clean: String = number.chars().filter(|c| *c != '_').collect();
     let (whole, part) = clean.split_once('.').unwrap_or((&clean, ""));
@@ -153,7 +161,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     quantity(text, &TIMES, "75ms", ANY).map(Duration::from_nanos)
 }
 
-/// Parses an instant of a run, in nanoseconds: `1.25s`, or seconds as stories print them, `1.445 976`.
+/// Parses a point in virtual time, in nanoseconds. Accepts a duration (`1.25s`), or seconds as
+/// timelines print them (`1.445 976`).
 pub fn parse_instant(text: &str) -> Result<u64, String> {
     let clean = text.replace(' ', "");
     let bare = !clean.is_empty() && clean.chars().all(|c| c.is_ascii_digit() || c == '.');
@@ -164,7 +173,8 @@ pub fn parse_instant(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Parses a duration of which these are allowed, for better advice; it may come out as any other.
+/// Parses a duration. The range is only used to suggest a unit if it is missing, and is not
+/// enforced.
 pub fn parse_duration_for(
     text: &str,
     (low, high): (Duration, Duration),
@@ -177,7 +187,7 @@ pub fn parse_size(text: &str) -> Result<Size, String> {
     quantity(text, &SIZES, "8MiB", ANY).map(Size)
 }
 
-/// Parses a size of which these are allowed, for better advice; it may come out as any other.
+/// Parses a size. The range is only used to suggest a unit if it is missing, and is not enforced.
 pub fn parse_size_for(text: &str, (low, high): (Size, Size)) -> Result<Size, String> {
     quantity(text, &SIZES, "8MiB", low.0..=high.0).map(Size)
 }
@@ -190,7 +200,7 @@ pub fn parse_rate(text: &str) -> Result<Rate, String> {
     quantity(size, &SIZES, "1GB/s", ANY).map(Rate)
 }
 
-/// Parses a share such as `2.5%` or `0.025`.
+/// Parses a fraction such as `2.5%` or `0.025`.
 pub fn parse_ratio(text: &str) -> Result<Ratio, String> {
     let text = text.trim();
     let (number, scale) = match text.strip_suffix('%') {
@@ -199,8 +209,10 @@ pub fn parse_ratio(text: &str) -> Result<Ratio, String> {
     };
     match decimal(number, scale) {
         Some(ppm) if ppm <= 1_000_000 => Ok(Ratio(ppm as u32)),
-        Some(_) => Err(format!("`{text}` is more than the whole; allowed: 0% to 100%")),
-        None => Err(format!("`{text}` is not a share; write for example \"25%\" or 0.25")),
+        Some(_) => Err(format!("`{text}` is more than 100%; allowed: 0% to 100%")),
+        None => Err(format!(
+            "`{text}` is not a percentage or fraction; write for example \"25%\" or 0.25"
+        )),
     }
 }
 
@@ -211,12 +223,17 @@ pub fn parse_span(text: &str) -> Result<Span, String> {
         None => (parse_duration(text)?, parse_duration(text)?),
     };
     if min > max {
-        return Err(format!("`{text}` runs backwards; write \"{}..{}\"", show(max), show(min)));
+        return Err(format!(
+            "`{text}` has its bounds reversed; write \"{}..{}\"",
+            show(max),
+            show(min)
+        ));
     }
     Ok(Span { min, max })
 }
 
-/// Parses `p0 60us, p50 90us, p99.9 2ms, p100 5ms`, or `30ms..40ms` for all values between two alike.
+/// Parses quantiles such as `p0 60us, p50 90us, p99.9 2ms, p100 5ms`, or a uniform distribution
+/// such as `30ms..40ms`.
 pub fn parse_quantiles(text: &str) -> Result<Quantiles, String> {
     let example = "write for example \"p0 60us, p50 90us, p99 400us, p100 2ms\" or \"30ms..40ms\"";
     if text.contains("..") {
@@ -231,12 +248,15 @@ pub fn parse_quantiles(text: &str) -> Result<Quantiles, String> {
         let ppm = parse_ratio(&format!("{p}%"))?.0;
         let value = nanos(parse_duration(value)?);
         if points.last().is_some_and(|last| last.0 >= ppm || last.1 > value) {
-            return Err(format!("quantiles must rise; `{}` does not", part.trim()));
+            return Err(format!(
+                "quantiles must be in increasing order, but `{}` is not",
+                part.trim()
+            ));
         }
         points.push((ppm, value));
     }
     if points.len() < 2 || points[0].0 != 0 || points[points.len() - 1].0 != 1_000_000 {
-        return Err(format!("quantiles begin at p0 and end at p100; {example}"));
+        return Err(format!("quantiles must start at p0 and end at p100; {example}"));
     }
     Ok(Quantiles(points.into()))
 }
@@ -247,22 +267,22 @@ fn exact(n: u64, units: &[(&'static str, u64)]) -> String {
     format!("{}{unit}", n / scale)
 }
 
-/// The shortest exact form of a duration (`1500us`, `2s`).
+/// Formats a duration in its shortest exact form (`1500us`, `2s`).
 pub fn show(d: Duration) -> String {
     exact(nanos(d), &TIMES[..4])
 }
 
-/// The shortest exact form of a size.
+/// Formats a size in its shortest exact form.
 pub fn show_size(size: Size) -> String {
     exact(size.0, &SIZES)
 }
 
-/// The exact form of a rate.
+/// Formats a rate exactly.
 pub fn show_rate(rate: Rate) -> String {
     format!("{}/s", show_size(Size(rate.0)))
 }
 
-/// A share in percent.
+/// Formats a fraction as an exact percentage.
 pub fn show_ratio(ratio: Ratio) -> String {
     let whole = ratio.0 / 10_000;
     let part = ratio.0 % 10_000;
@@ -270,7 +290,7 @@ pub fn show_ratio(ratio: Ratio) -> String {
     format!("{}%", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// A range, or the single duration it is.
+/// Formats a range as `min..max`, or as one duration if the bounds are equal.
 pub fn show_span(span: Span) -> String {
     if span.min == span.max {
         return show(span.min);
@@ -278,7 +298,7 @@ pub fn show_span(span: Span) -> String {
     format!("{}..{}", show(span.min), show(span.max))
 }
 
-/// Quantiles as they are written.
+/// Formats quantiles in the syntax that [`parse_quantiles`] accepts.
 pub fn show_quantiles(q: &Quantiles) -> String {
     let point = |&(ppm, ns): &(u32, u64)| {
         let p = show_ratio(Ratio(ppm));
@@ -287,7 +307,7 @@ pub fn show_quantiles(q: &Quantiles) -> String {
     q.0.iter().map(point).collect::<Vec<_>>().join(", ")
 }
 
-/// Milliseconds to three places, for people: `20.301`.
+/// Formats nanoseconds as milliseconds with three decimal places: `20.301`.
 pub fn millis(ns: u64) -> String {
     format!("{}.{:03}", ns / 1_000_000, ns / 1_000 % 1_000)
 }
@@ -298,7 +318,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn bare_numbers_are_refused_with_the_fix() {
+    fn bare_numbers_are_rejected_with_a_suggestion() {
         assert!(parse_duration("75").unwrap_err().contains("write \"75ms\""));
         assert!(parse_duration("-1s").is_err());
         assert!(parse_duration("NaN").is_err());
@@ -311,13 +331,13 @@ mod tests {
         let uniform = parse_quantiles("30ms..40ms").unwrap();
         assert_eq!(show_quantiles(&uniform), "p0 30ms, p100 40ms");
         assert_eq!(uniform.at_ppm(500_000), 35_000_000);
-        assert!(parse_quantiles("40ms..30ms").unwrap_err().contains("backwards"));
+        assert!(parse_quantiles("40ms..30ms").unwrap_err().contains("reversed"));
         assert!(parse_quantiles("p0 5us, p50 4us, p100 9us").is_err());
         assert!(parse_ratio("150%").is_err());
     }
 
     #[test]
-    fn an_instant_is_read_as_it_is_printed() {
+    fn instant_is_parsed_in_timeline_format() {
         for text in ["1.445 976s", "1.445 976", "1.445976", "1445.976ms"] {
             assert_eq!(parse_instant(text), Ok(1_445_976_000), "{text}");
         }
@@ -328,7 +348,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_is_what_is_parsed(ns in any::<u64>(), ppm in 0u32..=1_000_000) {
+        fn formatted_values_round_trip(ns in any::<u64>(), ppm in 0u32..=1_000_000) {
             let d = Duration::from_nanos(ns);
             prop_assert_eq!(parse_duration(&show(d)).unwrap(), d);
             prop_assert_eq!(parse_size(&show_size(Size(ns))).unwrap(), Size(ns));
@@ -337,7 +357,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(text in ".{0,40}") {
+        fn parsing_never_panics(text in ".{0,40}") {
             let _ = parse_duration(&text);
             let _ = parse_size(&text);
             let _ = parse_rate(&text);
@@ -347,7 +367,7 @@ mod tests {
         }
 
         #[test]
-        fn quantiles_rise_with_the_draw(a in any::<u64>(), b in any::<u64>()) {
+        fn samples_increase_with_the_random_bits(a in any::<u64>(), b in any::<u64>()) {
             let q = parse_quantiles("p0 60us, p50 90us, p99 400us, p100 2ms").unwrap();
             prop_assert!(q.at(a.min(b)) <= q.at(a.max(b)));
             prop_assert!((60_000..=2_000_000).contains(&q.at(a)));

@@ -1,5 +1,6 @@
-//! What only the real backend promises: names that stay in their folder, frames bounded before they are read,
-//! one machine per folder, panics on record. The conformance suite runs on it in `wrong_backend`.
+//! Tests of guarantees that only the real backend gives: file names cannot escape the data
+//! directory, frame lengths are checked before reading, a directory is used by one machine, and
+//! panics are recorded. The conformance suite runs on this backend in `wrong_backend`.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -13,7 +14,7 @@ use host::{Addr, Chunks, Class, Host, OpenMode, Style};
 
 use crate::bench;
 
-/// A folder that goes away with its test.
+/// A temporary directory that is removed when dropped.
 struct Folder(PathBuf);
 
 impl Drop for Folder {
@@ -22,7 +23,7 @@ impl Drop for Folder {
     }
 }
 
-/// A machine on an empty folder, and the folder.
+/// Starts a machine with an empty data directory, and returns both.
 fn machine(name: &str) -> (Machine, Folder) {
     described(name, |builder| builder.max_frame(1 << 20).max_connections(8))
 }
@@ -34,12 +35,12 @@ fn described(name: &str, describe: impl FnOnce(Builder) -> Builder) -> (Machine,
     (machine, Folder(root))
 }
 
-/// An address of one test's own.
+/// Returns a loopback address that is unique to one test.
 fn own_addr(net: u8) -> Addr {
     Addr(format!("127.{net}.{}.7:7700", std::process::id() & 0xff))
 }
 
-/// Runs a future on the machine's thread `main` and waits for what it says.
+/// Runs a future on the host's `main` thread and returns its result, or `None` on timeout.
 fn on<T: Send + 'static>(host: &Host, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
     let (tx, rx) = mpsc::channel();
     host.thread("main").spawn("test", async move {
@@ -49,7 +50,7 @@ fn on<T: Send + 'static>(host: &Host, work: impl Future<Output = T> + Send + 'st
 }
 
 #[test]
-fn names_stay_in_their_folder() {
+fn names_cannot_escape_the_data_directory() {
     let (machine, root) = machine("names");
     let host = machine.host();
     let disk = host.disk();
@@ -70,7 +71,7 @@ fn names_stay_in_their_folder() {
 }
 
 #[test]
-fn a_folder_belongs_to_one_machine_and_syncs_are_counted() {
+fn data_directory_is_exclusive_and_fsyncs_are_counted() {
     let (machine, root) = machine("owner");
     let second = Machine::builder("second", root.0.clone()).start();
     assert_eq!(second.err().map(|why| why.kind()), Some(ErrorKind::ResourceBusy));
@@ -84,9 +85,9 @@ fn a_folder_belongs_to_one_machine_and_syncs_are_counted() {
         disk.sync_dir().await.unwrap();
     })
     .unwrap();
-    // One file, and the folders `.`, `a`, `a/b`, once.
+    // One fsync for the file, and one each for the directories `.`, `a` and `a/b`.
     assert_eq!(machine.syncs(), 4);
-    // What cannot be synced was not: neither the refusal nor the spoiled file after it counts.
+    // Failed fsyncs are not counted: neither the first failure, nor the retry on the poisoned file.
     std::os::unix::fs::symlink("/dev/null", root.0.join("null")).unwrap();
     let disk = host.disk();
     on(&host, async move {
@@ -97,11 +98,14 @@ fn a_folder_belongs_to_one_machine_and_syncs_are_counted() {
     .unwrap();
     assert_eq!(machine.syncs(), 4);
     machine.shutdown();
-    Machine::builder("third", root.0.clone()).start().expect("the folder is free again").shutdown();
+    Machine::builder("third", root.0.clone())
+        .start()
+        .expect("the data directory is unlocked")
+        .shutdown();
 }
 
 #[test]
-fn an_oversize_frame_breaks_the_connection() {
+fn oversized_frame_resets_the_connection() {
     let (machine, _root) = machine("oversize");
     let host = machine.host();
     let addr = own_addr(99);
@@ -128,7 +132,7 @@ fn an_oversize_frame_breaks_the_connection() {
 }
 
 #[test]
-fn a_panic_is_recorded_and_asks_for_a_stop() {
+fn panic_is_recorded_and_requests_a_stop() {
     let (machine, _root) = machine("panic");
     let host = machine.host();
     let stopped = host.clone();
@@ -138,7 +142,7 @@ fn a_panic_is_recorded_and_asks_for_a_stop() {
 }
 
 #[test]
-fn those_who_wait_for_an_ended_machine_are_told() {
+fn pending_operations_fail_when_their_machine_shuts_down() {
     let (ended, _ended_root) = machine("ended");
     let (living, _living_root) = machine("living");
     let net = ended.host().net();
@@ -161,7 +165,7 @@ fn those_who_wait_for_an_ended_machine_are_told() {
     assert_eq!(rx.recv_timeout(Duration::from_secs(20)), Ok(Some(true)));
 }
 
-/// Listens at an address of this test's own and tells each frame that arrives, by connection.
+/// Listens on this test's address, and reports each received frame as (connection number, length).
 fn listen(host: &Host, net: u8) -> (Addr, mpsc::Receiver<(usize, usize)>) {
     let addr = own_addr(net);
     let (tx, rx) = mpsc::channel();
@@ -208,7 +212,7 @@ fn frame(len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn those_who_connect_and_say_nothing_keep_nobody_out() {
+fn silent_connections_do_not_lock_out_others() {
     let (machine, _root) = machine("silent");
     let (addr, frames) = listen(&machine.host(), 97);
     let heard = || frames.recv_timeout(Duration::from_secs(20)).ok();
@@ -219,11 +223,12 @@ fn those_who_connect_and_say_nothing_keep_nobody_out() {
     let mut late = connect(&addr);
     late.write_all(&frame(6)).unwrap();
     assert_eq!(heard(), Some((51, 6)));
-    // Two of eight have spoken; of the silent ones the last six may still be there.
+    // Two of the eight allowed connections have sent a frame, so only the last six silent ones can
+    // still be open.
     assert!(silent[..44].iter_mut().all(is_closed));
     first.write_all(&frame(7)).unwrap();
     assert_eq!(heard(), Some((0, 7)));
-    // Everybody speaks now, so there is no place for one more.
+    // Once every connection has sent a frame, a new one is rejected.
     for number in 45..51 {
         silent[number - 1].write_all(&frame(number)).unwrap();
         assert_eq!(heard(), Some((number, number)));
@@ -234,11 +239,11 @@ fn those_who_connect_and_say_nothing_keep_nobody_out() {
         let mut raw = connect(&addr);
         raw.write_all(&frame(9)).is_ok() && frames.recv_timeout(Duration::from_millis(100)).is_ok()
     });
-    assert!(back, "the place of one who left is free again");
+    assert!(back, "a closed connection frees its slot");
 }
 
 #[test]
-fn a_machine_that_is_full_of_strangers_still_dials() {
+fn full_listener_does_not_block_outgoing_connections() {
     let (machine, _root) = machine("dials");
     let host = machine.host();
     let (addr, frames) = listen(&host, 96);
@@ -254,10 +259,11 @@ fn a_machine_that_is_full_of_strangers_still_dials() {
 }
 
 #[test]
-fn unfinished_frames_of_strangers_have_a_bound_together() {
+fn unverified_connections_share_a_buffer_limit() {
     let (machine, _root) = machine("unfinished");
     let (addr, frames) = listen(&machine.host(), 95);
-    // A frame of the greatest length passes; three that never end and hold more than one such do not.
+    // One frame of the maximum length is accepted. Three incomplete frames that together exceed
+    // that length are not.
     let mut whole = connect(&addr);
     whole.write_all(&frame(1 << 20)).unwrap();
     assert_eq!(frames.recv_timeout(Duration::from_secs(20)), Ok((0, 1 << 20)));
@@ -280,7 +286,7 @@ fn unfinished_frames_of_strangers_have_a_bound_together() {
 }
 
 #[test]
-fn what_fails_names_its_address_or_folder() {
+fn errors_name_the_address_or_path() {
     let client = Machine::diskless("errors").start().unwrap();
     let host = client.host();
     let net = host.net();
@@ -296,8 +302,8 @@ fn what_fails_names_its_address_or_folder() {
     .unwrap();
     let addr = own_addr(94);
     assert!(texts[0].starts_with(&format!("cannot reach {addr}: ")), "{texts:?}");
-    assert!(texts[1].starts_with(&format!("cannot listen at {addr}: ")), "{texts:?}");
-    assert_eq!(texts[2], "this machine has no disk");
+    assert!(texts[1].starts_with(&format!("cannot listen on {addr}: ")), "{texts:?}");
+    assert_eq!(texts[2], "this host has no disk");
     let (machine, _root) = machine("named");
     let host = machine.host();
     let disk = host.disk();
@@ -307,11 +313,11 @@ fn what_fails_names_its_address_or_folder() {
     assert_eq!(missing.kind(), ErrorKind::NotFound);
     assert!(missing.to_string().starts_with("a/b: "), "{missing}");
     let folder = Machine::builder("errors", PathBuf::from("/proc/no/such")).start().err().unwrap();
-    assert!(folder.to_string().starts_with("the folder /proc/no/such: "), "{folder}");
+    assert!(folder.to_string().starts_with("data directory /proc/no/such: "), "{folder}");
 }
 
 #[test]
-fn a_blocked_thread_does_not_outlive_its_machine() {
+fn blocked_thread_does_not_outlive_its_machine() {
     struct Told(mpsc::Sender<()>);
     impl Drop for Told {
         fn drop(&mut self) {
@@ -333,11 +339,11 @@ fn a_blocked_thread_does_not_outlive_its_machine() {
     }));
     begins.recv_timeout(Duration::from_secs(20)).unwrap();
     machine.shutdown();
-    assert_eq!(rx.try_recv(), Ok(()), "its task was not dropped");
+    assert_eq!(rx.try_recv(), Ok(()), "the blocked task was not dropped");
 }
 
-/// In a process that may not make files longer than a few blocks: an append that does not fit is written
-/// in part before the system refuses it.
+/// Appends past the process's file size limit, which must be only a few blocks. Each such append is
+/// partly written before it fails.
 async fn outgrow(disk: host::Disk, path: PathBuf) {
     let class = Class("wal");
     let file = disk.open("wal", OpenMode::Fresh).await.unwrap();
@@ -347,10 +353,18 @@ async fn outgrow(disk: host::Disk, path: PathBuf) {
         let before = file.append(class, Chunks::from(vec![9; 300])).await.unwrap() + 300;
         file.append(class, record.clone()).await.unwrap_err();
         assert_eq!(file.len().await.unwrap(), before);
-        assert_eq!(std::fs::metadata(&path).unwrap().len(), before, "half an append is left");
+        assert_eq!(
+            std::fs::metadata(&path).unwrap().len(),
+            before,
+            "a partial append was not rolled back"
+        );
         let extents = vec![(0, Chunks::from(vec![8; 10])), (before - 5, record)];
         file.write_at(class, extents).await.unwrap_err();
-        assert_eq!(std::fs::metadata(&path).unwrap().len(), before, "half a write is left");
+        assert_eq!(
+            std::fs::metadata(&path).unwrap().len(),
+            before,
+            "a partial write was not rolled back"
+        );
     }
     assert_eq!(file.append(class, Chunks::from(vec![5; 5])).await.unwrap(), 600);
     file.sync(class).await.unwrap();
@@ -358,7 +372,7 @@ async fn outgrow(disk: host::Disk, path: PathBuf) {
 }
 
 #[test]
-fn a_refused_append_leaves_nothing() {
+fn failed_append_is_rolled_back() {
     const CHILD: &str = "WAVETANK_FILES_ARE_SHORT";
     if std::env::var_os(CHILD).is_some() {
         let (machine, root) = machine("short");
@@ -371,16 +385,16 @@ fn a_refused_append_leaves_nothing() {
     let child = std::process::Command::new("sh")
         .args(["-c", "trap '' XFSZ; ulimit -f 100; exec \"$0\" --exact \"$1\""])
         .arg(std::env::current_exe().unwrap())
-        .arg("real_backend::a_refused_append_leaves_nothing")
+        .arg("real_backend::failed_append_is_rolled_back")
         .env(CHILD, "1")
         .output()
-        .expect("a shell");
+        .expect("`sh` runs");
     let said = String::from_utf8_lossy(&child.stdout);
     assert!(child.status.success() && said.contains("1 passed"), "{said}");
 }
 
 #[test]
-fn a_full_device_refuses_and_keeps_nothing() {
+fn append_to_full_device_fails_and_stores_nothing() {
     let (machine, root) = machine("spoiled");
     std::os::unix::fs::symlink("/dev/full", root.0.join("wal")).unwrap();
     let disk = machine.host().disk();
@@ -389,12 +403,13 @@ fn a_full_device_refuses_and_keeps_nothing() {
         let full = file.append(Class("wal"), Chunks::from(vec![1; 10])).await.unwrap_err();
         (full.kind(), file.len().await.unwrap(), file.sync(Class("wal")).await.is_err())
     });
-    // A device has no length to cut; `metadata` says zero, so nothing of the append is there.
+    // A device cannot be truncated, but `metadata` reports a length of zero, so there is nothing to
+    // roll back.
     assert_eq!(kinds, Some((ErrorKind::StorageFull, 0, true)));
 }
 
 #[test]
-fn tasks_that_look_at_no_outcome_end_with_their_machine() {
+fn tasks_that_ignore_errors_end_on_shutdown() {
     let (machine, _root) = machine("endless");
     let alive = Arc::new(());
     for _ in 0..32 {
@@ -409,11 +424,11 @@ fn tasks_that_look_at_no_outcome_end_with_their_machine() {
     }
     std::thread::sleep(Duration::from_millis(20));
     machine.shutdown();
-    assert_eq!(Arc::strong_count(&alive), 1, "a task is still there");
+    assert_eq!(Arc::strong_count(&alive), 1, "a task was not dropped");
 }
 
 #[test]
-fn a_frame_that_has_begun_must_be_whole_in_time() {
+fn incomplete_frame_times_out() {
     let (machine, _root) = described("slow", |b| b.frame_within(Duration::from_millis(400)));
     let (addr, frames) = listen(&machine.host(), 93);
     let heard = || frames.recv_timeout(Duration::from_secs(20)).ok();
@@ -429,18 +444,18 @@ fn a_frame_that_has_begun_must_be_whole_in_time() {
     silent.write_all(&frame(3)).unwrap();
     assert_eq!(heard(), Some((1, 3)));
     assert!(pieces(&mut quick, &frame(4), 20));
-    assert_eq!(heard(), Some((2, 4)), "one that is slow, and quick enough");
+    assert_eq!(heard(), Some((2, 4)), "a slow frame that completes within the timeout is received");
     let begin = Instant::now();
-    assert!(!pieces(&mut slow, &frame(400), 20), "a byte now and then");
+    assert!(!pieces(&mut slow, &frame(400), 20), "trickling bytes must not extend the timeout");
     assert!(begin.elapsed() > Duration::from_millis(400));
     assert!(is_closed(&mut slow));
-    // Between frames there is no bound: silence is the node's to judge.
+    // There is no timeout between frames. Handling idle connections is left to the node.
     silent.write_all(&frame(5)).unwrap();
     assert_eq!(heard(), Some((1, 5)));
 }
 
 #[test]
-fn one_listener_may_have_narrower_bounds() {
+fn listener_can_have_stricter_limits() {
     let frame_max = 100_000;
     let window = 1 << 20;
     let bounds = Bounds { connections: 3, frame: frame_max, unfinished: 200_000, window };
@@ -452,8 +467,9 @@ fn one_listener_may_have_narrower_bounds() {
         raw.write_all(&frame(100_000)).unwrap();
         assert_eq!(heard(), Some((number, 100_000)));
     }
-    assert!(is_closed(&mut connect(&addr)), "a fourth");
-    // Two unfinished frames find room, of a third no more than what is free.
+    assert!(is_closed(&mut connect(&addr)), "a fourth connection is rejected");
+    // Two incomplete frames fit in the shared limit. A third gets only the per-connection
+    // allowance.
     guests[0].write_all(&frame(100_000)[..99_000]).unwrap();
     guests[1].write_all(&frame(100_000)[..99_000]).unwrap();
     std::thread::sleep(Duration::from_millis(100));
@@ -464,13 +480,14 @@ fn one_listener_may_have_narrower_bounds() {
     guests[0].write_all(&frame(100_000)[99_000..]).unwrap();
     assert_eq!(heard(), Some((0, 100_000)));
     guests[0].write_all(&(100_001u32).to_be_bytes()).unwrap();
-    assert!(is_closed(&mut guests[0]), "longer than this listener takes");
+    assert!(is_closed(&mut guests[0]), "a frame over this listener's limit closes the connection");
 }
 
-/// Great frames take turns at a listener that has room for one: a turn lasts until the node asks that
-/// connection for more, or gives it up, and who no longer waits for his keeps it from nobody.
+/// Large frames queue for a permit at a listener that has buffer space for only one. A permit is
+/// held until the node requests that connection's next frame, or closes it. A cancelled wait does
+/// not block other connections.
 #[test]
-fn a_great_frame_waits_until_the_node_is_done_with_the_one_before() {
+fn large_frame_waits_until_the_previous_one_is_processed() {
     const GREAT: usize = 5 << 20;
     let addr = own_addr(91);
     let bounds = Bounds { connections: 8, frame: GREAT as u64, unfinished: 0, window: 1 << 20 };
@@ -479,7 +496,7 @@ fn a_great_frame_waits_until_the_node_is_done_with_the_one_before() {
     let at = addr.clone();
     let net = host.net();
     let listener = on(&host, async move { net.listen(&at).await.unwrap() }).unwrap();
-    // Each sends as fast as it is read: a word, and great frames with a word after each.
+    // Each sender alternates 1-byte frames and large frames, as fast as they are read.
     let senders = [3, 2].map(|times| {
         let mut raw = connect(&addr);
         std::thread::spawn(move || {
@@ -499,14 +516,20 @@ fn a_great_frame_waits_until_the_node_is_done_with_the_one_before() {
         assert_eq!((len(first.recv().await), len(second.recv().await)), (1, 1));
 
         assert_eq!(len(first.recv().await), GREAT);
-        // This call is given up as well, and its place among those who wait with it.
-        assert!(clock.within(waits, second.recv()).await.is_none(), "the first is not done with");
+        // This `recv` times out, which also removes it from the queue for a permit.
+        assert!(
+            clock.within(waits, second.recv()).await.is_none(),
+            "the first connection still holds the permit"
+        );
         assert_eq!(len(first.recv().await), 1);
-        assert_eq!(len(first.recv().await), GREAT, "nobody else waits");
+        assert_eq!(len(first.recv().await), GREAT, "no other connection is waiting for the permit");
         assert_eq!(len(first.recv().await), 1);
         assert_eq!(len(second.recv().await), GREAT);
 
-        assert!(clock.within(waits, first.recv()).await.is_none(), "the second is not done with");
+        assert!(
+            clock.within(waits, first.recv()).await.is_none(),
+            "the second connection still holds the permit"
+        );
         b.abort();
         assert_eq!(len(first.recv().await), GREAT);
     });

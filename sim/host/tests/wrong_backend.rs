@@ -1,9 +1,9 @@
-//! The conformance suite on the real backend, and whether the suite catches fish: each wrongness below is a
-//! backend that is right in everything but one promise, and the cases named beside it must fail on it. With
-//! no wrongness the same wrapper passes every case.
+//! Runs the conformance suite on the real backend, and mutation-tests the suite. Each mutation
+//! below breaks exactly one guarantee of the backend, and the cases listed with it must fail.
+//! Without a mutation, the same wrapper passes every case.
 //!
-//! What has no row here is a promise that no test can see from one process (durability) or whose
-//! breach is a hang of the whole case, which the harness reports anyway.
+//! A guarantee has no mutation if a single process cannot test it (durability), or if breaking it
+//! hangs the whole case, which the harness reports anyway.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -19,7 +19,7 @@ use host::backend::{
 use host::conformance::{CASES, Case, HOLD, Outcome};
 use host::{Chunks, Class, Event, Mono, Wall};
 
-/// Lists what may be wrong, and the cases that catch it.
+/// Declares the mutations as variants of `Wrong`, with the cases that must detect each one.
 macro_rules! wrongs {
     ($($wrong:ident: $($case:ident),+;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,59 +35,59 @@ macro_rules! wrongs {
 wrongs! {
     AppendSaysZero: append_sync_reopen;
     AppendLosesItsLastPart: append_sync_reopen;
-    WriteAtTakesOneExtent: write_at_takes_several_extents;
-    ReadPadsTheEnd: a_read_is_short_at_the_end;
-    TruncateDoesNothing: truncate_cuts_and_extends;
-    LenForgetsTheLastByte: appends_get_offsets_of_their_own;
+    WriteAtTakesOneExtent: write_at_writes_all_extents;
+    ReadPadsTheEnd: read_is_short_at_end_of_file;
+    TruncateDoesNothing: truncate_shrinks_and_extends;
+    LenForgetsTheLastByte: concurrent_appends_get_distinct_offsets;
     ExistingCreates: open_modes;
     FreshKeeps: open_modes;
     RenameKeepsTheTarget: rename_replaces_its_target;
-    RemoveDoesNothing: remove_spares_open_handles;
-    ListIsReversed: list_is_sorted_and_keeps_to_the_prefix;
-    ListIgnoresThePrefix: list_is_sorted_and_keeps_to_the_prefix;
-    LocksExcludeNobody: a_locked_file_has_one_opener;
-    CommonIsEachHostsOwn: a_common_lock_excludes_other_hosts;
+    RemoveDoesNothing: removed_file_stays_readable_through_open_handles;
+    ListIsReversed: list_is_sorted_and_filtered_by_prefix;
+    ListIgnoresThePrefix: list_is_sorted_and_filtered_by_prefix;
+    LocksExcludeNobody: file_lock_is_exclusive;
+    CommonIsEachHostsOwn: lock_in_common_directory_excludes_other_hosts;
     FramesOvertake: frames_arrive_once_and_in_order;
     FramesComeTwice: frames_arrive_once_and_in_order;
     HalfCloseDropsTheLastFrame: half_close_delivers_everything;
     HalfCloseResets: half_close_delivers_everything;
     AbortIsOrderly: abort_is_seen_as_a_reset;
-    SendNeverWaits: a_full_window_makes_senders_wait;
-    TrySendIsNeverFull: a_full_window_makes_senders_wait;
-    RecvDroppedLosesAFrame: a_dropped_recv_loses_nothing;
-    DialNeverEnds: dialling_the_dead_ends_in_time;
-    DialErrsAtRandom: dialling_the_dead_ends_in_time;
-    ListenersPileUp: an_address_has_one_listener;
-    AcceptFailsOverResets: a_reset_before_it_is_accepted_keeps_nobody_waiting;
-    LeisureIsSilence: a_peer_at_leisure_is_not_given_up;
-    SilenceIsNoMatter: a_cut_is_noticed_and_over_once_it_heals,
-        a_peer_that_reads_nothing_is_given_up;
-    DatagramsAreDamaged: datagrams_are_whole_and_never_wait;
-    DatagramsWait: datagrams_are_whole_and_never_wait;
-    SleepsAreEarly: sleeps_are_never_early, within_gives_up_in_time;
+    SendNeverWaits: full_window_blocks_senders;
+    TrySendIsNeverFull: full_window_blocks_senders;
+    RecvDroppedLosesAFrame: dropped_recv_loses_no_frames;
+    DialNeverEnds: connect_without_listener_fails_in_time;
+    DialErrsAtRandom: connect_without_listener_fails_in_time;
+    ListenersPileUp: address_has_at_most_one_listener;
+    AcceptFailsOverResets: reset_before_accept_does_not_block_later_connections;
+    LeisureIsSilence: idle_peer_does_not_time_out;
+    SilenceIsNoMatter: partition_is_detected_and_reconnect_works_after_heal,
+        peer_that_never_reads_times_out;
+    DatagramsAreDamaged: datagrams_are_intact_and_never_block;
+    DatagramsWait: datagrams_are_intact_and_never_block;
+    SleepsAreEarly: sleeps_are_never_early, within_times_out_on_time;
     SleepsAreLate: sleeps_are_never_early;
     SleepsAreRoundedDown: sleeps_are_never_early;
-    TimersStandStill: timers_go_by_the_time_awake;
+    TimersStandStill: timers_use_the_awake_clock;
     SleepsEndInReverse: sleeps_end_in_order;
-    HoldLetsOthersRun: a_held_thread_polls_nobody_else;
-    BlockLetsOthersRun: a_blocked_thread_polls_nobody_else, a_block_outlasts_a_run_in_it;
+    HoldLetsOthersRun: run_excludes_other_tasks;
+    BlockLetsOthersRun: block_excludes_other_tasks, block_continues_after_nested_run;
     JoinIsEarly: tasks_can_be_joined;
     CancelDoesNothing: tasks_can_be_cancelled;
     RngIgnoresTheKey: random_streams_differ;
     RngIgnoresTheStream: random_streams_differ;
-    StoppingIsNeverTold: stopping_is_told_and_remembered;
-    StoppingIsToldUnasked: stopping_is_told_and_remembered;
-    OldBootsLiveOn: a_new_boot_keeps_the_disk_and_nothing_else, claims_of_an_ended_boot_do_nothing;
-    ClaimsDoNotGrow: claims_count_and_go;
-    ClaimsAreKept: claims_count_and_go;
-    CollectionsTakeClaims: a_collection_leaves_what_is_claimed;
+    StoppingIsNeverTold: stop_request_reaches_current_and_later_waiters;
+    StoppingIsToldUnasked: stop_request_reaches_current_and_later_waiters;
+    OldBootsLiveOn: reboot_preserves_only_the_disk, reservations_from_old_boot_have_no_effect;
+    ClaimsDoNotGrow: reservations_are_counted_and_released;
+    ClaimsAreKept: reservations_are_counted_and_released;
+    CollectionsTakeClaims: collection_preserves_reservations;
 }
 
 use Wrong::*;
 
 use crate::bench::{self, Reboots};
 
-/// What a ticket was for, where the wrongness lies in the answer.
+/// The kind of operation behind a ticket, for mutations that alter its result.
 enum Asked {
     Append,
     Read(u64),
@@ -103,16 +103,16 @@ struct WrongBackend {
     right: Arc<dyn Backend>,
     wrong: Wrong,
     asked: Mutex<HashMap<Ticket, Asked>>,
-    /// The frame of a connection that the wrapper holds back.
+    /// The frame that the wrapper is withholding, per connection.
     held: Mutex<HashMap<ConnId, (Class, Chunks)>>,
     datagrams: Mutex<HashSet<ConnId>>,
-    /// What an operation came to, one poll before it is told.
+    /// Results that are ready, but are withheld until the next poll.
     late: Mutex<HashMap<Ticket, io::Result<Done>>>,
     collected: AtomicBool,
 }
 
 impl WrongBackend {
-    /// Changes an operation before the right backend sees it.
+    /// Mutates an operation before the inner backend receives it.
     fn bend(&self, op: Op) -> Op {
         match (self.wrong, op) {
             (AppendLosesItsLastPart, Op::Append { file, data, class }) => {
@@ -203,7 +203,7 @@ impl WrongBackend {
         }
     }
 
-    /// What an answer must be remembered for; nothing for most.
+    /// Returns the kind of `op` if the current mutation alters its result.
     fn note(&self, op: &Op) -> Option<Asked> {
         Some(match (self.wrong, op) {
             (AppendSaysZero, Op::Append { .. }) => Asked::Append,
@@ -219,7 +219,7 @@ impl WrongBackend {
         })
     }
 
-    /// Changes the right backend's answer.
+    /// Mutates the inner backend's result.
     fn twist(&self, asked: &Asked, outcome: io::Result<Done>) -> io::Result<Done> {
         match (asked, outcome) {
             (Asked::Append, Ok(_)) => Ok(Done::Number(0)),
@@ -245,7 +245,7 @@ impl WrongBackend {
     }
 }
 
-/// Requests that are handed on as they are.
+/// Generates methods that delegate to the inner backend unchanged.
 macro_rules! hand_on {
     ($(fn $name:ident($($argument:ident: $kind:ty),*) $(-> $answer:ty)?;)*) => {
         $(fn $name(&self, $($argument: $kind),*) $(-> $answer)? {
@@ -285,7 +285,8 @@ impl Backend for WrongBackend {
         let asked = self.asked.lock().unwrap().remove(&ticket);
         Poll::Ready(match asked {
             Some(Asked::Recv) => {
-                // The frame is taken and told at the next poll; whoever asks no more loses it.
+                // Withhold the received frame until the next poll, so that a dropped `recv` loses
+                // it.
                 self.late.lock().unwrap().insert(ticket, outcome);
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
@@ -379,9 +380,9 @@ fn case(name: &str) -> &'static Case {
     CASES.iter().find(|case| case.name == name).unwrap_or_else(|| panic!("no case {name}"))
 }
 
-/// Asked by way of the wrapper, which hands everything on.
+/// Runs every case through the wrapper, without a mutation.
 #[test]
-fn the_real_backend_keeps_every_promise() {
+fn real_backend_passes_the_conformance_suite() {
     let broken: Vec<String> = CASES
         .iter()
         .filter_map(|case| {
@@ -395,8 +396,8 @@ fn the_real_backend_keeps_every_promise() {
 }
 
 #[test]
-fn every_wrong_backend_is_caught() {
-    // Some are only caught by waiting, so several wait side by side.
+fn every_mutation_is_detected() {
+    // Some mutations are only detected by a timeout, so run several in parallel.
     let rows = Mutex::new(CAUGHT_BY.iter());
     let missed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
@@ -405,7 +406,9 @@ fn every_wrong_backend_is_caught() {
                 loop {
                     let Some((wrong, name)) = rows.lock().unwrap().next() else { return };
                     match run(case(name), *wrong) {
-                        Ok(()) => missed.lock().unwrap().push(format!("{name} misses {wrong:?}")),
+                        Ok(()) => {
+                            missed.lock().unwrap().push(format!("{name} does not detect {wrong:?}"))
+                        }
                         Err(why) => println!("{wrong:?}: {name}: {why}"),
                     }
                 }

@@ -1,6 +1,5 @@
-//! What a node may rely on from its disk while the machine lives: offsets, extents, names. Times
-//! and the fate of unsynced bytes are not the subject here.
-//! Source: POSIX for names and handles.
+//! Conformance cases for the disk of a running host: offsets, extents and file names. Timing and
+//! the durability of unsynced data are not covered. Names and handles follow POSIX.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ fn rope(parts: &[&'static [u8]]) -> Chunks {
 }
 
 async fn fresh(disk: &Disk, name: &str) -> Result<File, String> {
-    disk.open(name, OpenMode::Fresh).await.said(&format!("open {name} fresh"))
+    disk.open(name, OpenMode::Fresh).await.said(&format!("create {name}"))
 }
 
 async fn whole(file: &File) -> Result<Vec<u8>, String> {
@@ -29,7 +28,7 @@ async fn whole(file: &File) -> Result<Vec<u8>, String> {
 fn same(found: &[u8], expected: &[u8], what: &str) -> Outcome {
     let found_text = found.escape_ascii();
     let expected_text = expected.escape_ascii();
-    ensure!(found == expected, "{what}: `{found_text}` instead of `{expected_text}`");
+    ensure!(found == expected, "{what}: expected `{expected_text}`, got `{found_text}`");
     Ok(())
 }
 
@@ -47,7 +46,7 @@ pub(super) async fn append_sync_reopen(bench: Arc<dyn Bench>) -> Outcome {
     same(&whole(&file).await?, b"headbody!", "after reopening")?;
     let third = file.append(CLASS, rope(&[b"?"])).await.said("append")?;
     ensure!(third == 9, "an append after reopening begins at {third} instead of 9");
-    // Two handles are one file: the end is the file's, not the handle's.
+    // Both handles refer to the same file, so they share its end offset.
     let other = disk.open("wal/000001", OpenMode::CreateIfMissing).await.said("second handle")?;
     let fourth = other.append(CLASS, rope(&[b"a"])).await.said("append")?;
     let fifth = file.append(CLASS, rope(&[b"b"])).await.said("append")?;
@@ -80,10 +79,10 @@ pub(super) async fn appends_get_offsets_of_their_own(bench: Arc<dyn Bench>) -> O
     let content = whole(&file).await?;
     let mut end = 0;
     for (offset, len, writer) in extents {
-        ensure!(offset == end, "an append begins at {offset}, the one before ends at {end}");
+        ensure!(offset == end, "an append begins at {offset}, but the previous one ends at {end}");
         end = offset + len;
         let record = content.get(offset as usize..end as usize).unwrap_or_default();
-        same(record, &vec![writer; len as usize], "a record of many writers")?;
+        same(record, &vec![writer; len as usize], "a concurrently appended record")?;
     }
     let len = file.len().await.said("len")?;
     ensure!(len == end, "the file has {len} bytes instead of {end}");
@@ -123,7 +122,7 @@ pub(super) async fn holes_read_as_zero(bench: Arc<dyn Bench>) -> Outcome {
 
 pub(super) async fn a_read_is_short_at_the_end(bench: Arc<dyn Bench>) -> Outcome {
     let file = fresh(&bench.host("n1").disk(), "short").await?;
-    ensure!(file.is_empty().await.said("len")?, "a fresh file is not empty");
+    ensure!(file.is_empty().await.said("len")?, "a new file is not empty");
     file.append(CLASS, rope(&[b"01234", b"56789"])).await.said("append")?;
     for (offset, len, expected) in
         [(3, 4, &b"3456"[..]), (8, 100, b"89"), (10, 1, b""), (u64::MAX / 4, 9, b""), (4, 0, b"")]
@@ -138,9 +137,9 @@ pub(super) async fn truncate_cuts_and_extends(bench: Arc<dyn Bench>) -> Outcome 
     let file = fresh(&bench.host("n1").disk(), "cut").await?;
     file.append(CLASS, rope(&[b"abcdef"])).await.said("append")?;
     file.truncate(2).await.said("truncate")?;
-    same(&whole(&file).await?, b"ab", "after a cut")?;
+    same(&whole(&file).await?, b"ab", "after truncation")?;
     file.truncate(4).await.said("truncate")?;
-    same(&whole(&file).await?, b"ab\0\0", "what was cut must not come back")?;
+    same(&whole(&file).await?, b"ab\0\0", "truncated data must not reappear")?;
     let next = file.append(CLASS, rope(&[b"z"])).await.said("append")?;
     ensure!(next == 4, "an append after an extension begins at {next} instead of 4");
     Ok(())
@@ -150,17 +149,17 @@ pub(super) async fn open_modes(bench: Arc<dyn Bench>) -> Outcome {
     let disk = bench.host("n1").disk();
     let missing = disk.open("deep/er/file", OpenMode::Existing).await.map(drop);
     let kind = missing.map_err(|why| why.kind());
-    ensure!(kind == Err(ErrorKind::NotFound), "opening what is missing: {kind:?}");
+    ensure!(kind == Err(ErrorKind::NotFound), "opening a missing file returned {kind:?}");
     let created = disk.open("deep/er/file", OpenMode::CreateIfMissing).await.said("create")?;
     created.append(CLASS, rope(&[b"kept"])).await.said("append")?;
     let again = disk.open("deep/er/file", OpenMode::CreateIfMissing).await.said("open")?;
-    same(&whole(&again).await?, b"kept", "CreateIfMissing of what exists")?;
+    same(&whole(&again).await?, b"kept", "CreateIfMissing on an existing file")?;
     let emptied = fresh(&disk, "deep/er/file").await?;
-    same(&whole(&emptied).await?, b"", "Fresh of what exists")?;
+    same(&whole(&emptied).await?, b"", "Fresh on an existing file")?;
     let gone = disk.remove("missing").await.map_err(|why| why.kind());
-    ensure!(gone == Err(ErrorKind::NotFound), "removing what is missing: {gone:?}");
+    ensure!(gone == Err(ErrorKind::NotFound), "removing a missing file returned {gone:?}");
     let moved = disk.rename("missing", "other").await.map_err(|why| why.kind());
-    ensure!(moved == Err(ErrorKind::NotFound), "renaming what is missing: {moved:?}");
+    ensure!(moved == Err(ErrorKind::NotFound), "renaming a missing file returned {moved:?}");
     ensure!(disk.space().await.said("space")? > 0, "no space is left on a new disk");
     Ok(())
 }
@@ -173,16 +172,16 @@ pub(super) async fn rename_replaces_its_target(bench: Arc<dyn Bench>) -> Outcome
     new.append(CLASS, rope(&[b"newer"])).await.said("append")?;
     disk.rename("state.new", "state").await.said("rename over a file")?;
     let names = disk.list("").await.said("list")?;
-    ensure!(names == ["state"], "after the rename there are {names:?}");
+    ensure!(names == ["state"], "the files after the rename are {names:?}");
     let file = disk.open("state", OpenMode::Existing).await.said("open")?;
     same(&whole(&file).await?, b"newer", "the renamed file")?;
     // Handles follow the file, not the name.
     new.append(CLASS, rope(&[b"!"])).await.said("append")?;
     same(&whole(&file).await?, b"newer!", "a handle from before the rename")?;
     same(&whole(&old).await?, b"old", "a handle of the replaced file")?;
-    disk.rename("state", "snap/state").await.said("rename to a free name")?;
+    disk.rename("state", "snap/state").await.said("rename to an unused name")?;
     let names = disk.list("").await.said("list")?;
-    ensure!(names == ["snap/state"], "after the second rename there are {names:?}");
+    ensure!(names == ["snap/state"], "the files after the second rename are {names:?}");
     Ok(())
 }
 
@@ -193,16 +192,22 @@ pub(super) async fn a_folder_is_renamed_with_all_in_it(bench: Arc<dyn Bench>) ->
         fresh(&disk, name).await?;
     }
     let full = disk.rename("new/", "old/").await.map_err(|why| why.kind());
-    ensure!(full == Err(ErrorKind::DirectoryNotEmpty), "over a folder that is not empty: {full:?}");
+    ensure!(
+        full == Err(ErrorKind::DirectoryNotEmpty),
+        "renaming onto a non-empty directory returned {full:?}"
+    );
     disk.rename("new/", "next/one/").await.said("rename")?;
     let names = disk.list("").await.said("list")?;
-    ensure!(names == ["newer", "next/one/a", "next/one/deep/er", "old/a"], "there are {names:?}");
+    ensure!(
+        names == ["newer", "next/one/a", "next/one/deep/er", "old/a"],
+        "the files are {names:?}"
+    );
     open.append(CLASS, rope(&[b"here"])).await.said("append")?;
     let again = disk.open("next/one/deep/er", OpenMode::Existing).await.said("open")?;
     same(&whole(&again).await?, b"here", "a handle from before the rename")?;
-    disk.sync_dir().await.said("sync of names")?;
+    disk.sync_dir().await.said("sync_dir")?;
     let gone = disk.rename("new/", "other/").await.map_err(|why| why.kind());
-    ensure!(gone == Err(ErrorKind::NotFound), "renaming a folder that is gone: {gone:?}");
+    ensure!(gone == Err(ErrorKind::NotFound), "renaming a missing directory returned {gone:?}");
     Ok(())
 }
 
@@ -212,10 +217,10 @@ pub(super) async fn remove_spares_open_handles(bench: Arc<dyn Bench>) -> Outcome
     file.append(CLASS, rope(&[b"still"])).await.said("append")?;
     disk.remove("old").await.said("remove")?;
     let names = disk.list("").await.said("list")?;
-    ensure!(names.is_empty(), "after the removal there are {names:?}");
+    ensure!(names.is_empty(), "the files after the removal are {names:?}");
     same(&whole(&file).await?, b"still", "an open handle of a removed file")?;
     let second = fresh(&disk, "old").await?;
-    same(&whole(&second).await?, b"", "a new file of a removed name")?;
+    same(&whole(&second).await?, b"", "a new file with the name of a removed one")?;
     second.append(CLASS, rope(&[b"new"])).await.said("append")?;
     same(&whole(&file).await?, b"still", "a handle of the file that had the name before")
 }
@@ -237,26 +242,29 @@ pub(super) async fn list_is_sorted_and_keeps_to_the_prefix(bench: Arc<dyn Bench>
     Ok(())
 }
 
-/// Locked by nobody: opens it and gives it back; locked: says so.
+/// Opens and locks the file. Returns `None` if it is already locked.
 async fn try_lock(disk: &Disk, name: &str) -> Result<Option<File>, String> {
     match disk.open(name, OpenMode::Locked).await {
         Ok(file) => Ok(Some(file)),
         Err(why) if why.kind() == ErrorKind::ResourceBusy => Ok(None),
-        Err(why) => Err(format!("open {name} locked: {why} ({:?})", why.kind())),
+        Err(why) => Err(format!("lock {name}: {why} ({:?})", why.kind())),
     }
 }
 
 pub(super) async fn a_locked_file_has_one_opener(bench: Arc<dyn Bench>) -> Outcome {
     let disk = bench.host("n1").disk();
     let Some(first) = try_lock(&disk, "index/.lock").await? else {
-        return Err("a file that nobody has is locked".into());
+        return Err("an unlocked file cannot be locked".into());
     };
     ensure!(try_lock(&disk, "index/.lock").await?.is_none(), "a file is locked twice");
-    ensure!(try_lock(&disk, "index/.other").await?.is_some(), "a lock excludes another file's");
-    // The lock concerns those who lock.
+    ensure!(
+        try_lock(&disk, "index/.other").await?.is_some(),
+        "a lock on one file blocks a lock on another"
+    );
+    // Locks are advisory: they only exclude other locks.
     let plain = disk.open("index/.lock", OpenMode::CreateIfMissing).await.said("open")?;
-    plain.append(CLASS, rope(&[b"x"])).await.said("append beside a lock")?;
-    same(&whole(&first).await?, b"x", "through the handle that locks")?;
+    plain.append(CLASS, rope(&[b"x"])).await.said("append to a locked file")?;
+    same(&whole(&first).await?, b"x", "through the handle that holds the lock")?;
     drop(first);
     ensure!(try_lock(&disk, "index/.lock").await?.is_some(), "a lock outlives its handle");
     Ok(())
@@ -271,13 +279,16 @@ pub(super) async fn a_common_lock_excludes_other_hosts(bench: Arc<dyn Bench>) ->
     };
     let common = try_lock(&near.disk(), "common/index.lock").await?;
     let own = try_lock(&near.disk(), "index.lock").await?;
-    ensure!(common.is_some() && own.is_some(), "what nobody has is locked");
-    ensure!(on_far("index.lock").get(&near.clock()).await?, "hosts share a folder of their own");
+    ensure!(common.is_some() && own.is_some(), "an unlocked file cannot be locked");
+    ensure!(
+        on_far("index.lock").get(&near.clock()).await?,
+        "a lock outside `common/` excludes another host"
+    );
     let got = on_far("common/index.lock").get(&near.clock()).await?;
-    ensure!(!got, "two hosts have the lock of a common file");
+    ensure!(!got, "two hosts hold the lock on a file in `common/`");
     drop(common);
     let got = on_far("common/index.lock").get(&near.clock()).await?;
-    ensure!(got, "a common lock outlives its handle");
+    ensure!(got, "a lock in `common/` outlives its handle");
     Ok(())
 }
 
@@ -286,7 +297,7 @@ pub(super) async fn a_lock_ends_with_its_boot(bench: Arc<dyn Bench>) -> Outcome 
     let far = bench.host("n2");
     let disk = far.disk();
     let locked = ask(&far, "lock", async move {
-        // The handle is never dropped: only the end of the boot can end the lock.
+        // Leak the handle, so that only the end of the boot can release the lock.
         std::mem::forget(try_lock(&disk, "common/held.lock").await?);
         Ok(())
     });
@@ -310,10 +321,10 @@ pub(super) async fn a_volume_is_a_folder_like_any_other(bench: Arc<dyn Bench>) -
     disk.rename("volumes/index/segment", "volumes/index/last").await.said("rename")?;
     disk.sync_dir().await.said("sync_dir")?;
     let names = disk.list("volumes/").await.said("list")?;
-    ensure!(names == ["volumes/index/last"], "on the volume there are {names:?}");
+    ensure!(names == ["volumes/index/last"], "the files on the volume are {names:?}");
     let again = disk.open("volumes/index/last", OpenMode::Existing).await.said("open")?;
-    same(&whole(&again).await?, b"there", "a file of a volume")?;
-    same(&whole(&here).await?, b"here", "a file beside it")
+    same(&whole(&again).await?, b"there", "a file on the volume")?;
+    same(&whole(&here).await?, b"here", "a file outside the volume")
 }
 
 pub(super) async fn a_part_of_a_node_sees_its_own_files(bench: Arc<dyn Bench>) -> Outcome {
@@ -326,11 +337,11 @@ pub(super) async fn a_part_of_a_node_sees_its_own_files(bench: Arc<dyn Bench>) -
     part.rename("begun", "wal/1").await.said("rename")?;
     part.sync_dir().await.said("sync_dir")?;
     let names = part.list("").await.said("list")?;
-    ensure!(names == ["wal/1"], "the part sees {names:?}");
+    ensure!(names == ["wal/1"], "the scoped disk lists {names:?}");
     let there = disk.open("parts/log/wal/1", OpenMode::Existing).await.said("open")?;
-    same(&whole(&there).await?, b"a part's", "by its whole name")?;
+    same(&whole(&there).await?, b"a part's", "opened by its full path")?;
     part.remove("wal/1").await.said("remove")?;
     let names = disk.list("").await.said("list")?;
-    ensure!(names == ["begun"], "beside the part there are {names:?}");
+    ensure!(names == ["begun"], "the unscoped disk lists {names:?}");
     Ok(())
 }

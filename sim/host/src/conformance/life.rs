@@ -1,6 +1,6 @@
-//! What a node may rely on from its tasks and its boot: tasks end when they are said to, random
-//! streams are apart, a stop is told, a reboot keeps the disk and nothing else, and a panic stays
-//! at home.
+//! Conformance cases for tasks and boots: joining and cancelling tasks, independent random streams,
+//! shutdown notification, reboots that preserve only the disk, and panics that affect only their
+//! host.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::{Chunks, Class, Clock, Mono, OpenMode};
 
 const CLASS: Class = Class("conformance");
 
-/// Waits until the flag is up.
+/// Waits until `flag` is set. Returns false on timeout.
 async fn raised(clock: &Clock, flag: &AtomicBool) -> bool {
     let deadline = clock.now() + PATIENCE;
     while !flag.load(Ordering::SeqCst) {
@@ -23,7 +23,7 @@ async fn raised(clock: &Clock, flag: &AtomicBool) -> bool {
     true
 }
 
-/// Raises the flag when it is dropped.
+/// Sets the flag when dropped.
 struct Raises(Arc<AtomicBool>);
 
 impl Drop for Raises {
@@ -47,8 +47,11 @@ pub(super) async fn tasks_can_be_joined(bench: Arc<dyn Bench>) -> Outcome {
     ensure!(done.load(Ordering::SeqCst), "join returned before the task ended");
     let quick = thread.spawn("quick", async {});
     clock.sleep(ms(10)).await;
-    ensure!(clock.within(PATIENCE, quick.join()).await.is_some(), "an ended task cannot be joined");
-    // A handle may be dropped; its task lives on.
+    ensure!(
+        clock.within(PATIENCE, quick.join()).await.is_some(),
+        "a finished task cannot be joined"
+    );
+    // Dropping the handle detaches the task, which keeps running.
     let lives = Arc::new(AtomicBool::new(false));
     let flag = lives.clone();
     let naps = host.clock();
@@ -56,7 +59,7 @@ pub(super) async fn tasks_can_be_joined(bench: Arc<dyn Bench>) -> Outcome {
         naps.sleep(ms(5)).await;
         flag.store(true, Ordering::SeqCst);
     }));
-    ensure!(raised(&clock, &lives).await, "a task ended with its handle");
+    ensure!(raised(&clock, &lives).await, "a task ended when its handle was dropped");
     Ok(())
 }
 
@@ -80,9 +83,9 @@ pub(super) async fn tasks_can_be_cancelled(bench: Arc<dyn Bench>) -> Outcome {
             clock.sleep(head_start).await;
         }
         task.cancel();
-        ensure!(raised(&clock, &dropped).await, "a cancelled task keeps what it holds");
+        ensure!(raised(&clock, &dropped).await, "a cancelled task's future was not dropped");
         clock.sleep(ms(90)).await;
-        ensure!(!woke.load(Ordering::SeqCst), "a cancelled task went on");
+        ensure!(!woke.load(Ordering::SeqCst), "a cancelled task kept running");
     }
     Ok(())
 }
@@ -99,7 +102,11 @@ pub(super) async fn random_streams_differ(bench: Arc<dyn Bench>) -> Outcome {
             }
         }
     }
-    ensure!(draws.len() == streams, "of {streams} random streams {} differ", draws.len());
+    ensure!(
+        draws.len() == streams,
+        "{streams} random streams produced only {} distinct outputs",
+        draws.len()
+    );
     Ok(())
 }
 
@@ -116,7 +123,7 @@ pub(super) async fn stopping_is_told_and_remembered(bench: Arc<dyn Bench>) -> Ou
         Ok(())
     });
     clock.sleep(ms(30)).await;
-    ensure!(!told.load(Ordering::SeqCst), "a stop was told that nobody asked for");
+    ensure!(!told.load(Ordering::SeqCst), "`stopping` completed without a stop request");
     bench.ask_stop("n2");
     first.get(&clock).await?;
     let node = far.clone();
@@ -158,7 +165,7 @@ pub(super) async fn a_new_boot_keeps_the_disk_and_nothing_else(bench: Arc<dyn Be
     let before = ticks.load(Ordering::SeqCst);
     ensure!(before > 0, "a task of the first boot was not polled within 20 ms");
 
-    // What is left of the old boot does nothing, whatever it says.
+    // Handles from the old boot must have no effect, whatever they return.
     let intruder = Chunks::from(b" and more".to_vec());
     let _ = clock.within(ms(100), old_file.append(CLASS, intruder)).await;
     let opened = clock.within(ms(100), old.disk().open("intruder", OpenMode::Fresh)).await;
@@ -170,16 +177,16 @@ pub(super) async fn a_new_boot_keeps_the_disk_and_nothing_else(bench: Arc<dyn Be
     clock.sleep(ms(50)).await;
     ensure!(!ran.load(Ordering::SeqCst), "a handle of the old boot started a task");
     let after = ticks.load(Ordering::SeqCst);
-    ensure!(after == before, "a task of the old boot went on for {} turns", after - before);
+    ensure!(after == before, "a task from the old boot ran for {} more ticks", after - before);
 
     let node = new.clone();
     let check = ask(&new, "the second boot", async move {
         let names = node.disk().list("").await.said("list")?;
-        ensure!(names == ["keep/wal"], "after the reboot there are {names:?}");
+        ensure!(names == ["keep/wal"], "the files after the reboot are {names:?}");
         let file = node.disk().open("keep/wal", OpenMode::Existing).await.said("open")?;
         let content = file.read_at(0, 100).await.said("read")?.to_bytes();
-        ensure!(&content[..] == b"synced", "after the reboot the file says {content:?}");
-        node.net().listen(&addr).await.said("listen where the old boot listened").map(drop)
+        ensure!(&content[..] == b"synced", "after the reboot the file contains {content:?}");
+        node.net().listen(&addr).await.said("listen on the old boot's address").map(drop)
     });
     check.get(&clock).await
 }
@@ -203,7 +210,7 @@ pub(super) async fn a_panic_stays_in_its_host(bench: Arc<dyn Bench>) -> Outcome 
         let _guard = guard;
         panic!("this panic belongs to the conformance suite");
     }));
-    ensure!(raised(&clock, &dropped).await, "a task that panicked keeps what it holds");
+    ensure!(raised(&clock, &dropped).await, "a panicked task's future was not dropped");
     let before = turns.load(Ordering::SeqCst);
     clock.sleep(ms(50)).await;
     ensure!(turns.load(Ordering::SeqCst) > before, "the panic stopped a task of another host");

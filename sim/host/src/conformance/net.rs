@@ -1,7 +1,8 @@
-//! What a node may rely on from its connections while links are healthy: order, completeness, the
-//! window, and how each kind of end looks from the other side. `n1` dials, `n2` listens. What a cut
-//! does is in `silence`.
-//! Source: what TCP does, as far as both backends promise it.
+//! Conformance cases for connections over healthy links: ordering, complete delivery, the send
+//! window, and how the peer sees each kind of close. `n1` connects and `n2` listens. Partitions are
+//! covered in `timeouts`.
+//!
+//! The cases follow TCP's behaviour, as far as both backends guarantee it.
 
 use std::future::Future;
 use std::io::ErrorKind;
@@ -16,14 +17,14 @@ use crate::{Chunks, Class, Clock, Receiver, Sender, Style, TrySendError};
 
 pub(super) const CLASS: Class = Class("conformance");
 pub(super) const PORT: u16 = 7000;
-/// Frames of the cases that fill a window.
+/// The frame size, in bytes, in cases that fill the send window.
 pub(super) const BULK: usize = 64 << 10;
 
-/// What goes out at an end of a connection, and what comes in.
+/// The sending and receiving halves of one endpoint of a connection.
 pub(super) type Ends = (Sender, Receiver);
 
-/// `n2` listens and does `work` with the first connection; `n1` dials it. Its end, its clock, and what `n2`
-/// will answer.
+/// Connects `n1` to `n2`, which runs `work` on the accepted connection. Returns `n1`'s endpoint,
+/// `n1`'s clock, and the pending result of `work`.
 pub(super) async fn connect<T, F>(
     bench: &Arc<dyn Bench>,
     style: Style,
@@ -43,17 +44,18 @@ where
         let listener = net.listen(&at).await.said("listen")?;
         let _ = ready.send(());
         let conn = listener.accept().await.said("accept")?;
-        ensure!(!conn.peer().is_empty(), "the dialling end has no name");
+        ensure!(!conn.peer().is_empty(), "the accepted connection has an empty peer name");
         work(conn.split(), clock).await
     });
     let near = bench.host("n1");
     let listens = near.clock().within(PATIENCE, listens).await;
-    ensure!(matches!(listens, Some(Ok(()))), "n2 does not come to listen");
+    ensure!(matches!(listens, Some(Ok(()))), "n2 did not start listening");
     let conn = near.net().dial(&addr, PATIENCE, style).await.said("dial")?;
     Ok((conn.split(), near.clock(), reply))
 }
 
-/// A frame that can be told from others and shows damage: its number, and bytes that depend on it.
+/// Builds a frame that can be identified and checked for corruption: its number, followed by bytes
+/// derived from that number.
 pub(super) fn frame(number: u64, len: usize) -> Chunks {
     let mut rope = Chunks::from(number.to_le_bytes().to_vec());
     rope.push(Bytes::from(vec![number as u8 ^ 0x5a; len.saturating_sub(8)]));
@@ -63,11 +65,11 @@ pub(super) fn frame(number: u64, len: usize) -> Chunks {
 pub(super) fn number(frame: &Chunks) -> Result<u64, String> {
     let bytes = frame.to_bytes();
     let Some(head) = bytes.first_chunk::<8>() else {
-        return Err(format!("a frame of {} bytes was never sent", bytes.len()));
+        return Err(format!("received a frame of {} bytes that was never sent", bytes.len()));
     };
     let number = u64::from_le_bytes(*head);
     let sound = bytes[8..].iter().all(|byte| *byte == number as u8 ^ 0x5a);
-    ensure!(sound, "frame {number} is damaged");
+    ensure!(sound, "frame {number} is corrupt");
     Ok(number)
 }
 
@@ -80,7 +82,7 @@ pub(super) async fn frames_arrive_once_and_in_order(bench: Arc<dyn Bench>) -> Ou
         Ok(())
     });
     let ((mut tx, mut rx), clock, echo) = echoes.await?;
-    // All are submitted before the first is awaited: the order is that of the calls.
+    // Submit all sends before awaiting any. Frames must be sent in call order.
     let sends: Vec<_> =
         SIZES.iter().zip(1..).map(|(len, n)| tx.send(CLASS, frame(n, *len))).collect();
     for send in sends {
@@ -97,9 +99,9 @@ pub(super) async fn frames_arrive_once_and_in_order(bench: Arc<dyn Bench>) -> Ou
         ensure!(frame.len() == *len as u64, "frame {found} has {} bytes, not {len}", frame.len());
     }
     let empty = rx.recv().await.said("recv")?;
-    ensure!(empty.as_ref().is_some_and(Chunks::is_empty), "the empty frame came as {empty:?}");
+    ensure!(empty.as_ref().is_some_and(Chunks::is_empty), "the empty frame arrived as {empty:?}");
     let end = rx.recv().await.said("recv")?;
-    ensure!(end.is_none(), "a frame arrived that nobody sent");
+    ensure!(end.is_none(), "received a frame that was never sent");
     echo.get(&clock).await
 }
 
@@ -116,8 +118,8 @@ pub(super) async fn half_close_delivers_everything(bench: Arc<dyn Bench>) -> Out
         }
         ensure!(seen == [1, 2, 3], "before the half-close {seen:?} arrived instead of 1, 2, 3");
         // The other direction is still open.
-        tx.send(CLASS, frame(4, 50_000)).await.said("answer after the peer's half-close")?;
-        tx.send(CLASS, frame(5, 8)).await.said("answer after the peer's half-close")?;
+        tx.send(CLASS, frame(4, 50_000)).await.said("respond after the peer's half-close")?;
+        tx.send(CLASS, frame(5, 8)).await.said("respond after the peer's half-close")?;
         Ok(())
     });
     let ((mut tx, mut rx), clock, far) = answers.await?;
@@ -127,7 +129,7 @@ pub(super) async fn half_close_delivers_everything(bench: Arc<dyn Bench>) -> Out
     tx.close();
     far.get(&clock).await?;
     let mut seen = Vec::new();
-    while let Some(frame) = rx.recv().await.said("recv after the own half-close")? {
+    while let Some(frame) = rx.recv().await.said("recv after the local half-close")? {
         seen.push(number(&frame)?);
     }
     ensure!(seen == [4, 5], "after the half-close {seen:?} came back instead of 4, 5");
@@ -137,13 +139,13 @@ pub(super) async fn half_close_delivers_everything(bench: Arc<dyn Bench>) -> Out
 pub(super) async fn abort_is_seen_as_a_reset(bench: Arc<dyn Bench>) -> Outcome {
     let hears = connect(&bench, Style::Stream, async |(mut tx, mut rx): Ends, clock: Clock| {
         rx.recv().await.said("recv before the abort")?;
-        tx.send(CLASS, frame(2, 8)).await.said("answer")?;
+        tx.send(CLASS, frame(2, 8)).await.said("respond")?;
         let after = clock.within(PATIENCE, rx.recv()).await;
         let Some(after) = after else { return Err("the abort never arrives".to_string()) };
         let kind = after.map_err(|why| why.kind());
         ensure!(
             matches!(kind, Err(ErrorKind::ConnectionReset)),
-            "after the abort recv says {kind:?}"
+            "recv after the abort returned {kind:?}"
         );
         for _ in 0..100 {
             if tx.send(CLASS, frame(3, 8)).await.is_err() {
@@ -151,15 +153,15 @@ pub(super) async fn abort_is_seen_as_a_reset(bench: Arc<dyn Bench>) -> Outcome {
             }
             clock.sleep(Duration::from_millis(5)).await;
         }
-        Err("sends into a broken connection go on and on".to_string())
+        Err("sends on a reset connection keep succeeding".to_string())
     });
     let ((mut tx, mut rx), clock, far) = hears.await?;
     tx.send(CLASS, frame(1, 8)).await.said("send")?;
-    rx.recv().await.said("recv of the answer")?;
+    rx.recv().await.said("recv of the response")?;
     tx.abort();
     far.get(&clock).await?;
     let own = clock.within(PATIENCE, rx.recv()).await;
-    ensure!(matches!(own, Some(Err(_))), "recv at the aborting end says {own:?}");
+    ensure!(matches!(own, Some(Err(_))), "recv on the aborting side returned {own:?}");
     Ok(())
 }
 
@@ -179,7 +181,10 @@ pub(super) async fn a_full_window_makes_senders_wait(bench: Arc<dyn Bench>) -> O
     let ((mut tx, _rx), clock, far) = reads.await?;
     let mut sent = 0;
     let mut waiting = loop {
-        ensure!(sent < MOST, "{sent} frames of {BULK} bytes went to a peer that reads none");
+        ensure!(
+            sent < MOST,
+            "{sent} frames of {BULK} bytes were sent to a peer that is not reading"
+        );
         let mut send = Box::pin(tx.send(CLASS, frame(sent, BULK)));
         match clock.within(Duration::from_millis(100), send.as_mut()).await {
             Some(done) => done.said("send")?,
@@ -189,11 +194,14 @@ pub(super) async fn a_full_window_makes_senders_wait(bench: Arc<dyn Bench>) -> O
     };
     sent += 1;
     let full = tx.try_send(CLASS, frame(u64::MAX, BULK));
-    ensure!(full == Err(TrySendError::Full), "try_send into a full window says {full:?}");
+    ensure!(full == Err(TrySendError::Full), "try_send with a full window returned {full:?}");
     let _ = go.send(());
     let waited = clock.within(PATIENCE, waiting.as_mut()).await;
-    ensure!(matches!(waited, Some(Ok(()))), "once the peer reads, the send says {waited:?}");
-    // There is room again, if not at once.
+    ensure!(
+        matches!(waited, Some(Ok(()))),
+        "after the peer started reading, the blocked send returned {waited:?}"
+    );
+    // The window eventually has space again.
     for _ in 0..1000 {
         match tx.try_send(CLASS, frame(sent, BULK)) {
             Ok(()) => {
@@ -201,12 +209,14 @@ pub(super) async fn a_full_window_makes_senders_wait(bench: Arc<dyn Bench>) -> O
                 break;
             }
             Err(TrySendError::Full) => clock.sleep(Duration::from_millis(5)).await,
-            Err(TrySendError::Closed) => return Err("the connection closed itself".to_string()),
+            Err(TrySendError::Closed) => {
+                return Err("the connection closed unexpectedly".to_string());
+            }
         }
     }
     tx.close();
     let arrived = far.get(&clock).await?;
-    ensure!(arrived == sent, "{arrived} frames arrived of {sent}");
+    ensure!(arrived == sent, "{arrived} of {sent} frames arrived");
     Ok(())
 }
 
@@ -224,7 +234,7 @@ pub(super) async fn a_dropped_recv_loses_nothing(bench: Arc<dyn Bench>) -> Outco
     let deadline = clock.now() + PATIENCE;
     loop {
         match clock.within(Duration::from_micros(50), rx.recv()).await {
-            None => ensure!(clock.now() < deadline, "after frame {expected} nothing arrives"),
+            None => ensure!(clock.now() < deadline, "timed out waiting for frame {expected}"),
             Some(next) => match next.said("recv")? {
                 Some(frame) => {
                     let found = number(&frame)?;
@@ -235,7 +245,7 @@ pub(super) async fn a_dropped_recv_loses_nothing(bench: Arc<dyn Bench>) -> Outco
             },
         }
     }
-    ensure!(expected == COUNT, "{expected} frames arrived of {COUNT}");
+    ensure!(expected == COUNT, "{expected} of {COUNT} frames arrived");
     far.get(&clock).await
 }
 
@@ -247,16 +257,22 @@ pub(super) async fn dialling_the_dead_ends_in_time(bench: Arc<dyn Bench>) -> Out
     for addr in [bench.dead_addr(), bench.addr("n2", 7999)] {
         let dialled = clock.within(limit * 4, net.dial(&addr, limit, Style::Stream)).await;
         let Some(dialled) = dialled else {
-            return Err(format!("dialling {addr} within {limit:?} did not end"));
+            return Err(format!("connecting to {addr} with a timeout of {limit:?} did not return"));
         };
         let kind = dialled.map(drop).map_err(|why| why.kind());
         let honest = [Err(ErrorKind::ConnectionRefused), Err(ErrorKind::TimedOut)];
-        ensure!(honest.contains(&kind), "dialling {addr}, where nobody is: {kind:?}");
+        ensure!(
+            honest.contains(&kind),
+            "connecting to {addr}, which has no listener, returned {kind:?}"
+        );
     }
-    // A host that lives refuses.
+    // A running host without a listener must refuse the connection.
     let refused = net.dial(&bench.addr("n2", 7999), PATIENCE, Style::Stream).await;
     let kind = refused.map(drop).map_err(|why| why.kind());
-    ensure!(kind == Err(ErrorKind::ConnectionRefused), "a living host without listener: {kind:?}");
+    ensure!(
+        kind == Err(ErrorKind::ConnectionRefused),
+        "connecting to a running host without a listener returned {kind:?}"
+    );
     Ok(())
 }
 
@@ -267,7 +283,7 @@ pub(super) async fn an_address_has_one_listener(bench: Arc<dyn Bench>) -> Outcom
     let clock = host.clock();
     let first = net.listen(&addr).await.said("listen")?;
     let second = net.listen(&addr).await.map(drop).map_err(|why| why.kind());
-    ensure!(second == Err(ErrorKind::AddrInUse), "a second listener: {second:?}");
+    ensure!(second == Err(ErrorKind::AddrInUse), "a second listen returned {second:?}");
     drop(first);
     for _ in 0..100 {
         if net.listen(&addr).await.is_ok() {
@@ -275,7 +291,7 @@ pub(super) async fn an_address_has_one_listener(bench: Arc<dyn Bench>) -> Outcom
         }
         clock.sleep(Duration::from_millis(5)).await;
     }
-    Err("an address stays taken after its listener is gone".to_string())
+    Err("the address is still in use after its listener was dropped".to_string())
 }
 
 pub(super) async fn datagrams_are_whole_and_never_wait(bench: Arc<dyn Bench>) -> Outcome {
@@ -296,14 +312,14 @@ pub(super) async fn datagrams_are_whole_and_never_wait(bench: Arc<dyn Bench>) ->
     });
     let ((mut tx, _rx), clock, far) = reads.await?;
     for n in 0..COUNT {
-        // The receiver reads nothing meanwhile, and the window is full early on.
+        // The receiver is not reading yet, so the window soon fills up.
         let sent = clock.within(PATIENCE, tx.send(CLASS, frame(n, BULK))).await;
-        let Some(sent) = sent else { return Err(format!("the send of datagram {n} waits")) };
+        let Some(sent) = sent else { return Err(format!("sending datagram {n} blocked")) };
         sent.said("send of a datagram")?;
     }
     let _ = go.send(());
     tx.close();
     let arrived = far.get(&clock).await?;
-    ensure!(arrived > 0, "of {COUNT} datagrams over a healthy link none arrived");
+    ensure!(arrived > 0, "none of {COUNT} datagrams arrived over a healthy link");
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! What a node may rely on when the other side says nothing: a cut that it does not want to wait
-//! for is noticed in time and over as soon as it heals, and nobody is given up who merely takes his
-//! time. `n1` dials, `n2` listens. Source: TCP_USER_TIMEOUT in tcp(7), accept(2).
+//! Conformance cases for unresponsive peers. With a send timeout, a partition is detected in time,
+//! and connecting works again as soon as it heals. A peer that is only slow or idle does not time
+//! out. `n1` connects and `n2` listens. See `TCP_USER_TIMEOUT` in tcp(7), and accept(2).
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use super::net::{BULK, CLASS, Ends, PORT, connect, frame, number};
 use super::{Bench, Outcome, PATIENCE, Reply, Said, ask, ensure};
 use crate::{Listener, Style};
 
-/// How long silence is borne.
+/// The timeout that the cases pass to `give_up_after`.
 const BORNE: Duration = Duration::from_millis(500);
 
-/// `n2` listens, and does `work` with its listener.
+/// Listens on `n2`, and runs `work` there with the listener.
 async fn listen<T: Send + 'static, F: Future<Output = Result<T, String>> + Send + 'static>(
     bench: &Arc<dyn Bench>,
     work: impl FnOnce(Listener) -> F + Send + 'static,
@@ -30,7 +30,7 @@ async fn listen<T: Send + 'static, F: Future<Output = Result<T, String>> + Send 
         work(listener).await
     });
     let listens = bench.host("n1").clock().within(PATIENCE, listens).await;
-    ensure!(matches!(listens, Some(Ok(()))), "n2 does not come to listen");
+    ensure!(matches!(listens, Some(Ok(()))), "n2 did not start listening");
     Ok(reply)
 }
 
@@ -42,12 +42,13 @@ pub(super) async fn a_reset_before_it_is_accepted_keeps_nobody_waiting(
     let far = listen(&bench, async |listener: Listener| {
         let _ = gone.await;
         for accepted in 0..=RESET {
-            let conn = listener.accept().await.said("accept after others were reset")?;
+            let conn =
+                listener.accept().await.said("accept after earlier connections were reset")?;
             let (_tx, mut rx) = conn.split();
             if let Ok(Some(frame)) = rx.recv().await {
                 return number(&frame);
             }
-            ensure!(accepted < RESET, "who is there is not accepted");
+            ensure!(accepted < RESET, "the live connection was not accepted");
         }
         Err("unreachable".to_string())
     })
@@ -70,12 +71,12 @@ pub(super) async fn a_reset_before_it_is_accepted_keeps_nobody_waiting(
 pub(super) async fn a_cut_is_noticed_and_over_once_it_heals(bench: Arc<dyn Bench>) -> Outcome {
     let Some(way) = bench.way(PORT) else { return Ok(()) };
     let far = listen(&bench, async |listener: Listener| {
-        // One connection before the cut, one after it.
+        // Accept one connection before the partition, and one after it.
         for _ in 0..2 {
             let (mut tx, mut rx) = listener.accept().await.said("accept")?.split();
             let frame = rx.recv().await.said("recv")?;
             tx.send(CLASS, frame.unwrap_or_default()).await.said("echo")?;
-            // What was cut ends some time, or never.
+            // Leak the connection, because a partitioned one may never close.
             std::mem::forget((tx, rx));
         }
         Ok(())
@@ -90,19 +91,20 @@ pub(super) async fn a_cut_is_noticed_and_over_once_it_heals(bench: Arc<dyn Bench
     tx.send(CLASS, frame(1, 8)).await.said("send")?;
     rx.recv().await.said("recv of the echo")?;
     way.cut(true);
-    tx.send(CLASS, frame(2, 8)).await.said("send into the cut")?;
+    tx.send(CLASS, frame(2, 8)).await.said("send during the partition")?;
     let end = clock.within(PATIENCE, rx.recv()).await;
     let kind = end.map(|end| end.map(drop).map_err(|why| why.kind()));
-    ensure!(kind == Some(Err(ErrorKind::TimedOut)), "over a cut connection recv says {kind:?}");
+    ensure!(kind == Some(Err(ErrorKind::TimedOut)), "recv during the partition returned {kind:?}");
     let dialled = net.dial(&addr, BORNE / 2, Style::Stream).await.map(drop);
     let kind = dialled.map_err(|why| why.kind());
-    ensure!(kind == Err(ErrorKind::TimedOut), "dialling over a cut way: {kind:?}");
+    ensure!(kind == Err(ErrorKind::TimedOut), "connecting during the partition returned {kind:?}");
     way.cut(false);
-    let again = net.dial(&addr, BORNE, Style::Stream).await.said("dial once the cut has healed")?;
+    let again =
+        net.dial(&addr, BORNE, Style::Stream).await.said("connect after the partition healed")?;
     let (mut tx, mut rx) = again.split();
     tx.send(CLASS, frame(3, 8)).await.said("send")?;
     let echo = clock.within(PATIENCE, rx.recv()).await;
-    ensure!(matches!(echo, Some(Ok(Some(_)))), "once the cut has healed recv says {echo:?}");
+    ensure!(matches!(echo, Some(Ok(Some(_)))), "recv after the partition healed returned {echo:?}");
     far.get(&clock).await
 }
 
@@ -120,7 +122,10 @@ pub(super) async fn a_peer_that_reads_nothing_is_given_up(bench: Arc<dyn Bench>)
         rx.recv().await.map(drop).map_err(|why| why.kind())
     };
     let end = clock.within(PATIENCE, fills).await;
-    ensure!(end == Some(Err(ErrorKind::TimedOut)), "to a peer that reads nothing: {end:?}");
+    ensure!(
+        end == Some(Err(ErrorKind::TimedOut)),
+        "sending to a peer that never reads returned {end:?}"
+    );
     let _ = go.send(());
     far.get(&clock).await
 }
@@ -129,17 +134,17 @@ pub(super) async fn a_peer_at_leisure_is_not_given_up(bench: Arc<dyn Bench>) -> 
     let rests = connect(&bench, Style::Stream, async |(mut tx, mut rx): Ends, clock| {
         clock.sleep(BORNE * 3).await;
         let frame = rx.recv().await.said("recv")?;
-        tx.send(CLASS, frame.unwrap_or_default()).await.said("answer")?;
+        tx.send(CLASS, frame.unwrap_or_default()).await.said("respond")?;
         clock.sleep(BORNE * 3).await;
-        ensure!(rx.recv().await.said("recv after a rest")?.is_some(), "the connection ended");
+        ensure!(rx.recv().await.said("recv after being idle")?.is_some(), "the connection ended");
         Ok(())
     });
     let ((mut tx, mut rx), clock, far) = rests.await?;
     tx.give_up_after(BORNE);
     tx.send(CLASS, frame(1, 8)).await.said("send")?;
     let answer = clock.within(PATIENCE, rx.recv()).await;
-    ensure!(matches!(answer, Some(Ok(Some(_)))), "a late answer comes as {answer:?}");
+    ensure!(matches!(answer, Some(Ok(Some(_)))), "recv of a delayed response returned {answer:?}");
     clock.sleep(BORNE * 2).await;
-    tx.send(CLASS, frame(2, 8)).await.said("send after a rest")?;
+    tx.send(CLASS, frame(2, 8)).await.said("send after being idle")?;
     far.get(&clock).await
 }

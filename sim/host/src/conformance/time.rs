@@ -1,6 +1,6 @@
-//! What a node may rely on from its clocks and threads: nothing is early, little is absurdly late,
-//! an alarm follows its last setting, and a held thread polls nobody else. Lateness is bounded only
-//! loosely: a real machine under load owes nobody a millisecond.
+//! Conformance cases for clocks and threads. Timers never fire early and are not excessively late,
+//! an alarm uses its latest deadline, and an occupied thread polls no other task. The limits on
+//! lateness are loose, because a real machine under load cannot guarantee millisecond precision.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +15,7 @@ pub(super) async fn sleeps_are_never_early(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
     for micros in [1, 50, 300, 999, 1000, 1700, 20_000] {
         let span = Duration::from_micros(micros);
-        // The best of several: a busy machine may be late now and then.
+        // Take the best of several attempts, because a busy machine is occasionally late.
         let mut best = Duration::MAX;
         for _ in 0..5 {
             let start = clock.now();
@@ -26,19 +26,19 @@ pub(super) async fn sleeps_are_never_early(bench: Arc<dyn Bench>) -> Outcome {
         }
         ensure!(
             best < span + bench.sleep_slack(),
-            "five sleeps of {span:?} lasted at least {best:?}"
+            "the shortest of five sleeps of {span:?} lasted {best:?}"
         );
     }
     let mono = clock.now();
     let wall = clock.wall();
     clock.sleep_until(mono).await;
     clock.sleep(ms(5)).await;
-    ensure!(clock.wall() > wall, "the wall clock stands still");
+    ensure!(clock.wall() > wall, "the wall clock does not advance");
     Ok(())
 }
 
-/// A machine that sleeps cannot be had here; what holds with and without is that the clock of timers shows
-/// no more time than the other, and that a sleep lasts on both.
+/// The suite cannot suspend a host, so this checks what holds either way: the timer clock (`awake`)
+/// advances no more than the monotonic clock, and a sleep lasts its full duration on both.
 pub(super) async fn timers_go_by_the_time_awake(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
     for span in [ms(1), ms(30)] {
@@ -47,8 +47,11 @@ pub(super) async fn timers_go_by_the_time_awake(bench: Arc<dyn Bench>) -> Outcom
         clock.sleep(span).await;
         let awake = clock.awake().since(awake);
         let now = clock.now().since(now);
-        ensure!(awake >= span, "a sleep of {span:?} lasted {awake:?} of the time awake");
-        ensure!(awake <= now, "of {now:?} the machine was awake for {awake:?}");
+        ensure!(awake >= span, "a sleep of {span:?} lasted {awake:?} on the awake clock");
+        ensure!(
+            awake <= now,
+            "the monotonic clock advanced by {now:?}, but the awake clock by {awake:?}"
+        );
     }
     Ok(())
 }
@@ -64,7 +67,7 @@ pub(super) async fn sleeps_end_in_order(bench: Arc<dyn Bench>) -> Outcome {
             let order = order.clone();
             ask(&host, "sleep", async move {
                 clock.sleep_until(start + ms(delay)).await;
-                order.lock().expect("no panic under the lock").push(delay);
+                order.lock().expect("the lock is not poisoned").push(delay);
                 Ok(())
             })
         })
@@ -72,7 +75,7 @@ pub(super) async fn sleeps_end_in_order(bench: Arc<dyn Bench>) -> Outcome {
     for reply in replies {
         reply.get(&host.clock()).await?;
     }
-    let order = order.lock().expect("no panic under the lock").clone();
+    let order = order.lock().expect("the lock is not poisoned").clone();
     ensure!(order == [25, 50, 75, 100, 125], "sleeps ended in the order {order:?}");
     Ok(())
 }
@@ -80,16 +83,16 @@ pub(super) async fn sleeps_end_in_order(bench: Arc<dyn Bench>) -> Outcome {
 pub(super) async fn within_gives_up_in_time(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
     let quick = clock.within(PATIENCE, async { 7 }).await;
-    ensure!(quick == Some(7), "work that is done at once came to {quick:?}");
+    ensure!(quick == Some(7), "an immediately ready future returned {quick:?}");
     let start = clock.now();
     let never = clock.within(ms(20), clock.sleep_until(Mono::NEVER)).await;
     let waited = clock.now().since(start);
-    ensure!(never.is_none(), "a sleep without end ended");
-    ensure!(waited >= ms(20) && waited < PATIENCE, "within 20 ms gave up after {waited:?}");
+    ensure!(never.is_none(), "an infinite sleep ended");
+    ensure!(waited >= ms(20) && waited < PATIENCE, "a 20 ms timeout expired after {waited:?}");
     Ok(())
 }
 
-/// Whether the alarm rings within `span`, and when.
+/// Returns the time at which the alarm fires, or `None` if it does not fire within `span`.
 async fn rings(clock: &Clock, alarm: &mut crate::Alarm, span: Duration) -> Option<Mono> {
     clock.within(span, alarm.ring()).await.map(|()| clock.now())
 }
@@ -97,39 +100,51 @@ async fn rings(clock: &Clock, alarm: &mut crate::Alarm, span: Duration) -> Optio
 pub(super) async fn alarms_can_be_moved(bench: Arc<dyn Bench>) -> Outcome {
     let clock = bench.host("n1").clock();
     let mut alarm = clock.alarm();
-    ensure!(rings(&clock, &mut alarm, ms(20)).await.is_none(), "an alarm rings unset");
+    ensure!(rings(&clock, &mut alarm, ms(20)).await.is_none(), "an alarm that was not set fired");
 
     let due = clock.now() + ms(20);
     alarm.set(due);
     let rung = rings(&clock, &mut alarm, PATIENCE).await;
-    ensure!(rung.is_some_and(|at| at >= due), "set for {due:?} it rang at {rung:?}");
-    ensure!(rings(&clock, &mut alarm, ms(40)).await.is_none(), "it rings a second time");
+    ensure!(rung.is_some_and(|at| at >= due), "an alarm set for {due:?} fired at {rung:?}");
+    ensure!(rings(&clock, &mut alarm, ms(40)).await.is_none(), "the alarm fired twice");
 
-    // Armed far away, then set earlier.
+    // Arm the alarm for a distant deadline, then move it earlier.
     alarm.set(clock.now() + PATIENCE * 2);
-    ensure!(rings(&clock, &mut alarm, ms(5)).await.is_none(), "it rings long before its time");
+    ensure!(
+        rings(&clock, &mut alarm, ms(5)).await.is_none(),
+        "the alarm fired long before its deadline"
+    );
     let due = clock.now() + ms(20);
     alarm.set(due);
     let rung = rings(&clock, &mut alarm, PATIENCE).await;
-    ensure!(rung.is_some_and(|at| at >= due), "set earlier, to {due:?}, it rang at {rung:?}");
+    ensure!(
+        rung.is_some_and(|at| at >= due),
+        "an alarm moved earlier, to {due:?}, fired at {rung:?}"
+    );
 
-    // Armed soon, then set later: the first arming must not ring.
+    // Arm the alarm for a near deadline, then postpone it. The first deadline must not fire.
     alarm.set(clock.now() + ms(30));
-    ensure!(rings(&clock, &mut alarm, ms(1)).await.is_none_or(|at| at >= due), "it rings early");
+    ensure!(
+        rings(&clock, &mut alarm, ms(1)).await.is_none_or(|at| at >= due),
+        "the alarm fired early"
+    );
     let due = clock.now() + ms(120);
     alarm.set(due);
     let rung = rings(&clock, &mut alarm, PATIENCE).await;
-    ensure!(rung.is_some_and(|at| at >= due), "set later, to {due:?}, it rang at {rung:?}");
+    ensure!(rung.is_some_and(|at| at >= due), "an alarm postponed to {due:?} fired at {rung:?}");
 
     alarm.set(clock.now() + ms(20));
     let armed = std::future::poll_fn(|cx| Poll::Ready(alarm.poll_ring(cx).is_ready())).await;
-    ensure!(!armed, "it rings at once");
+    ensure!(!armed, "the alarm fired immediately");
     alarm.clear();
-    ensure!(rings(&clock, &mut alarm, ms(60)).await.is_none(), "it rings though it was cleared");
+    ensure!(
+        rings(&clock, &mut alarm, ms(60)).await.is_none(),
+        "the alarm fired after being cleared"
+    );
     Ok(())
 }
 
-/// A task that notes when it is polled.
+/// A task that records the times at which it is polled.
 struct Observer {
     polls: Arc<Mutex<Vec<Mono>>>,
     over: Arc<AtomicBool>,
@@ -147,7 +162,7 @@ impl Observer {
         let task = thread.spawn("observe", async move {
             while !ends.load(Ordering::SeqCst) {
                 for _ in 0..3 {
-                    seen.lock().expect("no panic under the lock").push(clock.now());
+                    seen.lock().expect("the lock is not poisoned").push(clock.now());
                     own.yield_now().await;
                 }
                 clock.sleep(ms(1)).await;
@@ -156,28 +171,34 @@ impl Observer {
         Observer { polls, over, task }
     }
 
-    /// When it was polled.
+    /// Stops the observer, and returns the times at which it was polled.
     async fn end(self, clock: &Clock) -> Result<Vec<Mono>, String> {
         self.over.store(true, Ordering::SeqCst);
         let ended = clock.within(PATIENCE, self.task.join()).await;
-        ensure!(ended.is_some(), "the observer never ends");
-        Ok(std::mem::take(&mut *self.polls.lock().expect("no panic under the lock")))
+        ensure!(ended.is_some(), "the observer task did not end");
+        Ok(std::mem::take(&mut *self.polls.lock().expect("the lock is not poisoned")))
     }
 }
 
-/// Whether nobody was polled between `start` and `end`, though somebody was before and after.
+/// Checks that the observer was polled before `start` and after `end`, but not in between.
 fn alone(polls: &[Mono], (start, end): (Mono, Mono)) -> Outcome {
     if let Some(inside) = polls.iter().find(|at| **at > start && **at < end) {
         let after = inside.since(start);
-        return Err(format!("a task was polled {after:?} after another began to hold the thread"));
+        return Err(format!("a task was polled {after:?} after another task occupied the thread"));
     }
-    ensure!(polls.iter().any(|at| *at < start), "the observer was not polled before");
-    ensure!(polls.iter().any(|at| *at >= end), "the observer was not polled after");
+    ensure!(
+        polls.iter().any(|at| *at < start),
+        "the observer was not polled before the thread was occupied"
+    );
+    ensure!(
+        polls.iter().any(|at| *at >= end),
+        "the observer was not polled after the thread was released"
+    );
     Ok(())
 }
 
-/// Runs a task of `thread` that says when it began and ended to hold the thread. Nobody else may be polled
-/// there meanwhile.
+/// Runs `work` on `thread`. `work` returns the interval during which it occupied the thread. Fails
+/// if another task on that thread was polled during the interval.
 async fn holding(
     host: &Host,
     thread: &Thread,
@@ -191,17 +212,22 @@ async fn holding(
     let holder = thread.spawn("hold", async move {
         naps.sleep(ms(20)).await;
         let held = work.await;
-        *told.lock().expect("no panic under the lock") = Some(held);
+        *told.lock().expect("the lock is not poisoned") = Some(held);
     });
-    ensure!(clock.within(PATIENCE, holder.join()).await.is_some(), "the holder never ends");
+    ensure!(
+        clock.within(PATIENCE, holder.join()).await.is_some(),
+        "the task that occupies the thread did not end"
+    );
     clock.sleep(ms(20)).await;
-    let span = span.lock().expect("no panic under the lock").take();
-    let span = span.ok_or_else(|| "the holder left no trace".to_string())?;
+    let span = span.lock().expect("the lock is not poisoned").take();
+    let span =
+        span.ok_or_else(|| "the task that occupies the thread recorded no interval".to_string())?;
     alone(&observer.end(&clock).await?, span)?;
     Ok(span)
 }
 
-/// Works until `until`: simulated, the time has passed by now; real, the job itself takes it.
+/// Busy-waits until `until`. In simulation that time has already passed. On the real backend, this
+/// loop is what takes the time.
 fn spin(clock: &Clock, until: Mono) -> Mono {
     let mut spins = 0u64;
     while clock.now() < until && spins < 1 << 27 {
@@ -223,7 +249,7 @@ pub(super) async fn a_held_thread_polls_nobody_else(bench: Arc<dyn Bench>) -> Ou
     };
     let (start, end) = holding(&host, &thread, work).await?;
     let lasted = end.since(start);
-    ensure!(lasted >= HOLD, "the job lasted {lasted:?}; its price is {HOLD:?}");
+    ensure!(lasted >= HOLD, "the job lasted {lasted:?}, but its cost is {HOLD:?}");
     Ok(())
 }
 
@@ -240,7 +266,7 @@ pub(super) async fn a_blocked_thread_polls_nobody_else(bench: Arc<dyn Bench>) ->
         let start = clock.now();
         let blocked = own.block(async {
             let file = node.disk().open("blocked", OpenMode::Fresh).await?;
-            // More waits than tokio lets a task have in one turn.
+            // More awaits than tokio's cooperative budget allows in one poll.
             for _ in 0..200 {
                 file.append(class, Chunks::from(vec![1; 8])).await?;
             }
@@ -255,7 +281,7 @@ pub(super) async fn a_blocked_thread_polls_nobody_else(bench: Arc<dyn Bench>) ->
     ensure!(lasted >= ms(20), "a thread that sleeps 20 ms was blocked for {lasted:?}");
     let far = far.end(&clock).await?;
     let free = far.iter().any(|at| *at > start && *at < end);
-    ensure!(free, "a task of another thread was not polled meanwhile");
+    ensure!(free, "a task on another thread was not polled during the block");
     Ok(())
 }
 

@@ -1,7 +1,8 @@
-//! What a machine is before it starts: its name, its folder, and the bounds of its network, which are the
-//! operator's and not the node's. Who measures a node may listen to its events, and give it a slower disk.
+//! The configuration of a real machine: its name, data directory and network limits. The operator
+//! sets the limits, not the node. For benchmarking, a caller can also subscribe to events and slow
+//! down fsync.
 //!
-//! Left out: bounds on files and memory, which the operating system has.
+//! Limits on files and memory are left to the operating system.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,36 +11,39 @@ use std::time::Duration;
 use super::Machine;
 use crate::{Addr, Event};
 
-/// Bounds of one machine's network.
+/// The network limits of a machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// The longest frame that is sent.
+    /// The maximum length of a sent frame, in bytes.
     pub(super) max_frame: u64,
-    /// The longest that is received.
+    /// The maximum length of a received frame, in bytes.
     pub(super) max_received: u64,
     pub(super) frame_within: Duration,
     pub(super) window: u64,
     pub(super) connections: usize,
 }
 
-/// What those who connect to one listener may cost.
+/// Resource limits for the incoming connections of one listener.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// How many connections it keeps.
+    /// The maximum number of open connections.
     pub connections: usize,
-    /// The longest frame that it receives, bytes.
+    /// The maximum length of a received frame, in bytes.
     pub frame: u64,
-    /// Bytes of frames that are not whole yet, over all its connections; a connection that holds at most
-    /// 64 KiB of one is left alone. Those who have sent no whole frame may hold a quarter of it, and at
-    /// least one frame. Frames of more than 4 MiB are not among them: they take turns, so that half as much
-    /// again, and at least one frame, is held by them and the node until it asks for the next.
+    /// The maximum bytes of partially received frames, summed over all connections. A connection
+    /// that buffers at most 64 KiB is exempt. Connections that have not yet sent a complete frame
+    /// share a quarter of this limit, or one frame if that is more.
+    ///
+    /// Frames over 4 MiB are counted separately. They queue for an additional budget of half this
+    /// limit, or one frame if that is more. Such a frame uses that budget until the node requests
+    /// the connection's next frame.
     pub unfinished: u64,
-    /// Bytes that one connection queues before `send` waits. One frame always fits; each counts 256
-    /// bytes more than it has.
+    /// The number of bytes that a connection queues before `send` waits. One frame always fits.
+    /// Each frame counts as its length plus 256 bytes.
     pub window: u64,
 }
 
-/// Describes a machine before it starts.
+/// Configures and starts a [`Machine`].
 #[derive(Clone, Debug)]
 pub struct Builder {
     pub(super) name: String,
@@ -51,63 +55,65 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// The longest frame that is sent or received; default 64 MiB. A longer one is refused by its
-    /// length alone, and the connection that announced it is broken.
+    /// Sets the maximum length of a sent or received frame. The default is 64 MiB. A longer frame
+    /// is rejected based on its length prefix, and the connection that it arrived on is reset.
     ///
     /// # Panics
-    /// If the length does not fit the 31 bits in front of a frame.
+    /// If `bytes` does not fit in the 31 bits of the length prefix.
     pub fn max_frame(mut self, bytes: u64) -> Builder {
-        assert!(i32::try_from(bytes).is_ok(), "a frame's length has 31 bits");
+        assert!(i32::try_from(bytes).is_ok(), "the maximum frame length must fit in 31 bits");
         (self.limits.max_frame, self.limits.max_received) = (bytes, bytes);
         self
     }
 
-    /// How long a reader waits for the rest of a frame whose first byte has come; default 30 s. Then
-    /// the connection is broken.
+    /// Sets how long a reader waits for the rest of a frame after its first byte, before it resets
+    /// the connection. The default is 30 s.
     pub fn frame_within(mut self, time: Duration) -> Builder {
         self.limits.frame_within = time;
         self
     }
 
-    /// Narrower bounds for the connections that come in at one address.
+    /// Sets stricter limits for incoming connections on `addr`.
     pub fn bounds(mut self, addr: &Addr, bounds: Bounds) -> Builder {
         self.bounds.push((addr.clone(), bounds));
         self
     }
 
-    /// How many bytes a connection queues before `send` waits; default 4 MiB. One frame always
-    /// fits.
+    /// Sets the number of bytes that a connection queues before `send` waits. The default is 4 MiB.
+    /// One frame always fits.
     pub fn window(mut self, bytes: u64) -> Builder {
         self.limits.window = bytes;
         self
     }
 
-    /// How many connections each listener keeps at a time, and how many the machine dials; default
-    /// 1024, and at most a quarter of the descriptors that the process may have. When a listener
-    /// has so many, the oldest that has sent no whole frame yet gives way to a newcomer; if there
-    /// is none, the newcomer is closed.
+    /// Sets the maximum number of connections per listener, and separately of outgoing connections.
+    /// The default is 1024. The limit is capped at a quarter of the process's file descriptor
+    /// limit.
+    ///
+    /// When a listener is full, a new connection evicts the oldest one that has not yet sent a
+    /// complete frame. If there is none, the new connection is closed.
     pub fn max_connections(mut self, count: usize) -> Builder {
         self.limits.connections = count;
         self
     }
 
-    /// Each event that is recorded on the machine is shown to this function, on the thread that records it.
+    /// Calls `listener` for every event, on the thread that emits it.
     pub fn hears(mut self, listener: fn(&dyn Event)) -> Builder {
         self.hears = Some(listener);
         self
     }
 
-    /// Each sync holds its thread so much longer than the device does.
+    /// Adds the delay `by` to every fsync. The delay blocks the thread that performs the fsync.
     pub fn slower_syncs(mut self, by: Duration) -> Builder {
         self.sync_adds = by;
         self
     }
 
-    /// Boots the machine; its folder is created if missing and belongs to it alone until it ends.
+    /// Boots the machine. Creates its data directory if necessary, and locks it until shutdown.
     ///
     /// # Errors
-    /// Those of the operating system, with the folder's path; `ResourceBusy` if another machine has
-    /// the folder.
+    /// Any operating system error, with the directory's path. `ResourceBusy` if another machine has
+    /// locked the directory.
     pub fn start(self) -> io::Result<Machine> {
         Machine::boot(self)
     }

@@ -1,7 +1,7 @@
-//! The clocks of a real machine. The monotonic one has to go on while the machine is suspended, or a lease
-//! would outlive its time: that is Linux's CLOCK_BOOTTIME.
+//! The clocks of a real machine. The monotonic clock is Linux's `CLOCK_BOOTTIME`, which keeps
+//! running while the machine is suspended. Otherwise a lease would outlast its expiry time.
 //!
-//! Timers, tokio's and those of the system, stand still meanwhile, and so does `Instant`.
+//! `Instant`, tokio's timers and system timers all pause during suspension.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::Mono;
 
-/// The clocks of one boot; both begin at zero.
+/// The monotonic and awake clocks of one boot. Both start at zero.
 #[derive(Clone, Copy)]
 pub(super) struct Clocks {
     start: Duration,
@@ -26,12 +26,12 @@ impl Clocks {
         Clocks { start, awake_since: Instant::now() }
     }
 
-    /// Time since the start.
+    /// The time since this boot started.
     pub(super) fn now(&self) -> Mono {
         Mono(crate::unit::nanos(read().saturating_sub(self.start)))
     }
 
-    /// The same without the time that the machine has slept.
+    /// The time since this boot started, excluding time spent suspended.
     pub(super) fn awake(&self) -> Mono {
         Mono(crate::unit::nanos(self.awake_since.elapsed()))
     }

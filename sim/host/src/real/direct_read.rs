@@ -1,6 +1,6 @@
-//! Reads with `O_DIRECT`, which asks the device instead of the page cache. The flag is set on the open
-//! file for the duration of one read, so no other read or write of that file may run concurrently. See
-//! open(2) for the alignment rules.
+//! Reads with `O_DIRECT`, which bypasses the page cache. The flag is set on the open file for the
+//! duration of one read, so no other read or write of that file may run concurrently. See open(2)
+//! for the alignment rules.
 
 use std::fs::File;
 use std::io;
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unaligned_ranges_read_as_from_the_page_cache() {
+    fn unaligned_direct_reads_match_file_contents() {
         // Beside the test binary, because /tmp may be a tmpfs without O_DIRECT.
         let path = std::env::current_exe().unwrap().with_extension("direct-read");
         let contents: Vec<u8> = (0..200_003u32).map(|n| (n % 251) as u8).collect();

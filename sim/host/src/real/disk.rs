@@ -1,20 +1,19 @@
-//! Files of a real machine: a folder of the operating system, worked on by a pool of blocking
-//! threads.
+//! File I/O on a real machine, in one data directory, using a pool of blocking threads.
 //!
-//! Operations on one file run one after another in the order of their submission, except that a
-//! sync waits only for what was submitted before it and lets later operations go on. All handles of
-//! one name share one file state, so the append offset is tracked in one place. Operations on names
-//! form a queue of their own.
+//! Operations on a file run sequentially, in submission order. An fsync waits for earlier
+//! operations, but does not delay later ones. All handles to a file share one state, so the append
+//! offset is tracked in one place. Directory operations have a separate queue.
 //!
-//! A refused append leaves nothing: what was written of it is cut off again, and if that fails the
-//! file is spoiled. A failed sync spoils its file for good: the kernel may have dropped the dirty
-//! pages, and a second sync would report a success that is none. A spoiled file can be read, and
-//! neither appended to nor synced. A refused `write_at` leaves the length as it was; extents before
-//! the one that failed stay written. `sync_dir` syncs every folder in which a name
-//! changed; at boot that is every folder, because the boot before may have died between a rename
-//! and its sync.
+//! A failed append is rolled back by truncating the file. If that fails too, the file is poisoned.
+//! A failed fsync also poisons the file permanently, because the kernel may have dropped the dirty
+//! pages, and a second fsync would falsely report success. A poisoned file can be read, but not
+//! appended to or fsynced. A failed `write_at` leaves the length unchanged, but the extents before
+//! the failed one stay written.
 //!
-//! Left out: symbolic links (ignored by `list`), and names that are no UTF-8.
+//! `sync_dir` fsyncs every directory whose entries have changed. At boot, all directories count as
+//! changed, because the previous boot may have crashed between a rename and its fsync.
+//!
+//! Not supported: symbolic links (which `list` ignores), and names that are not UTF-8.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -36,11 +35,11 @@ use crate::Chunks;
 use crate::backend::{Done, FileId, Op, OpenMode};
 
 struct OpenFile {
-    /// What it was called when it was opened.
+    /// The file's name at the time it was opened.
     name: String,
     file: File,
     queue: Arc<Queue>,
-    /// Where the next append begins. Held while the file is changed.
+    /// The offset of the next append. Locked while the file is modified.
     end: Mutex<u64>,
     spoiled: AtomicBool,
 }
@@ -51,12 +50,13 @@ struct State {
     open: BTreeMap<FileId, Arc<OpenFile>>,
     by_name: BTreeMap<String, Weak<OpenFile>>,
     unsynced_folders: BTreeSet<PathBuf>,
-    /// The lock of a file that is open `Locked`.
+    /// The descriptors that hold the locks of files opened with `OpenMode::Locked`.
     locks: BTreeMap<FileId, File>,
 }
 
 impl State {
-    /// What lies below a folder has moved with it: paths and names, each from the first to the second.
+    /// Updates the tracked paths and file names after a directory rename. Paths move from `old` to
+    /// `new`, and names from `from` to `to`.
     fn folder_moved(&mut self, (old, new): (&Path, &Path), (from, to): (&str, &str)) {
         let moved = |path: &Path| Some(new.join(path.strip_prefix(old).ok()?));
         let folders = std::mem::take(&mut self.unsynced_folders).into_iter();
@@ -75,12 +75,12 @@ impl State {
 struct Folder {
     root: PathBuf,
     state: Mutex<State>,
-    /// Syncs that succeeded: of files, and of folders one by one.
+    /// The number of successful fsyncs, counting each file and each directory.
     syncs: AtomicU64,
-    /// What each of them takes beyond the device's time.
+    /// An artificial delay that is added to each fsync.
     sync_adds: Duration,
     over: AtomicBool,
-    /// Holds the lock on the folder.
+    /// The descriptor that holds the lock on the data directory.
     lock: Mutex<Option<File>>,
 }
 
@@ -91,15 +91,16 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Takes the folder for this boot; fails if another process or boot has it.
+    /// Opens and locks the data directory. Fails if another process or boot holds the lock.
     pub(super) fn open(root: PathBuf, sync_adds: Duration, io: Handle) -> io::Result<Files> {
         let at = |why: io::Error| {
-            io::Error::new(why.kind(), format!("the folder {}: {why}", root.display()))
+            io::Error::new(why.kind(), format!("data directory {}: {why}", root.display()))
         };
         fs::create_dir_all(&root).map_err(at)?;
         let lock = File::open(&root).map_err(at)?;
         lock.try_lock().map_err(|why| {
-            let text = format!("{} is in use by another machine: {why}", root.display());
+            let text =
+                format!("data directory {} is in use by another node: {why}", root.display());
             io::Error::new(io::ErrorKind::ResourceBusy, text)
         })?;
         let mut state = State::default();
@@ -131,12 +132,12 @@ impl Files {
         drop(closed);
     }
 
-    /// Jobs that have not begun will not begin.
+    /// Prevents queued jobs from starting.
     pub(super) fn end(&self) {
         self.folder.over.store(true, Ordering::SeqCst);
     }
 
-    /// Another boot may have the folder.
+    /// Releases the locks on the data directory and its files, so that another boot can use them.
     pub(super) fn unlock(&self) {
         locked(&self.folder.lock).take();
         locked(&self.folder.state).locks.clear();
@@ -175,7 +176,7 @@ impl Files {
         }
     }
 
-    /// Reads past the page cache, where the file system can.
+    /// Reads with `O_DIRECT`, or through the page cache if the file system does not support it.
     pub(super) fn read_direct(&self, file: FileId, offset: u64, len: u64) -> Step {
         self.on_file(file, move |f| {
             let len = len.min(locked(&f.end).saturating_sub(offset));
@@ -217,7 +218,8 @@ impl Files {
         step
     }
 
-    /// Takes its turn in the file's queue, then leaves the queue while the device works.
+    /// Queues an fsync behind the file's earlier operations. Later operations do not wait for it to
+    /// finish.
     fn sync(&self, id: FileId) -> Step {
         let Some(file) = self.file(id) else { return not_open() };
         let (answer, step) = answer();
@@ -225,7 +227,7 @@ impl Files {
         let target = file.clone();
         let job = move || {
             if !folder.over.load(Ordering::SeqCst) {
-                // Counted before it is answered: whoever was told finds it in the count.
+                // Count the fsync before completing it, so that the caller finds it in the count.
                 let outcome = target.sync().inspect(|()| folder.synced());
                 let outcome = outcome.map_err(|why| at(&target.name, why));
                 let _ = answer.send(outcome.map(|()| Done::Unit));
@@ -246,7 +248,7 @@ fn answer() -> (oneshot::Sender<io::Result<Done>>, Step) {
     (tx, Step::Running(Box::pin(step)))
 }
 
-/// The operating system says what is wrong, and not with which file.
+/// Adds the file name to an error, because operating system errors omit it.
 fn at(name: &str, why: io::Error) -> io::Error {
     io::Error::new(why.kind(), format!("{name}: {why}"))
 }
@@ -283,8 +285,8 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Takes back what a failed write has put behind the end, so that nobody finds it after a reboot.
-    /// Called with `end` held.
+    /// Truncates any data that a failed write left after `end`, so that it cannot appear after a
+    /// reboot. The caller must hold the `end` lock.
     fn cut_back(&self, end: u64) {
         let cut = match self.file.metadata() {
             Ok(found) if found.len() <= end => Ok(()),
@@ -295,16 +297,18 @@ impl OpenFile {
         }
     }
 
-    /// An error if the file is spoiled.
+    /// Returns an error if the file is poisoned.
     fn whole(&self) -> io::Result<()> {
         if self.spoiled.load(Ordering::SeqCst) {
-            return Err(io::Error::other("an earlier sync or append of this file failed"));
+            return Err(io::Error::other(
+                "the file is read-only because an earlier fsync or append failed",
+            ));
         }
         Ok(())
     }
 
-    /// The bodies go to the kernel from where they lie. Called with `end` held: the file's cursor
-    /// is shared.
+    /// Writes the chunks without copying them first. The caller must hold the `end` lock, because
+    /// the file cursor is shared.
     fn write(&self, at: u64, data: &Chunks) -> io::Result<()> {
         let parts: Vec<&[u8]> = data.parts().map(|part| &part[..]).collect();
         if let [part] = parts[..] {
@@ -327,7 +331,7 @@ impl OpenFile {
     fn read_at(&self, offset: u64, len: u64) -> io::Result<Chunks> {
         let end = *locked(&self.end);
         let len = len.min(end.saturating_sub(offset)) as usize;
-        // Memory that is about to be filled is not cleared first.
+        // Read into uninitialised capacity, to avoid zeroing the buffer first.
         let mut bytes: Vec<u8> = Vec::with_capacity(len);
         while bytes.len() < len {
             let at = offset + bytes.len() as u64;
@@ -354,7 +358,7 @@ impl OpenFile {
     }
 }
 
-/// The operations on names; only ever called by one job at a time.
+/// Directory operations. Only one job at a time calls these.
 impl Folder {
     fn open(&self, name: &str, mode: OpenMode) -> io::Result<FileId> {
         let path = self.resolve(name)?;
@@ -447,13 +451,14 @@ impl Folder {
         Ok(())
     }
 
-    /// Bytes or names have become durable; a sync that failed is not counted.
+    /// Applies the artificial fsync delay, and counts a successful fsync of a file or directory.
     fn synced(&self) {
         std::thread::sleep(self.sync_adds);
         self.syncs.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Creates the missing folders above `path` and notes which folders get a new entry.
+    /// Creates the missing parent directories of `path`, and marks each directory that gains an
+    /// entry as unsynced.
     fn make_parents(&self, path: &Path) -> io::Result<()> {
         let parent = path.parent().unwrap_or(&self.root);
         if !parent.try_exists()? {
@@ -469,20 +474,23 @@ impl Folder {
         locked(&self.state).unsynced_folders.insert(parent);
     }
 
-    /// A name's place under the root; a name cannot lead out of it.
+    /// Returns the path of `name` in the data directory. Rejects names that could escape it.
     fn resolve(&self, name: &str) -> io::Result<PathBuf> {
         let bad =
             |part: &str| part.is_empty() || part == "." || part == ".." || part.contains('\0');
         if name.split('/').any(bad) {
-            let text = format!("`{name}` is not a file name: parts between `/`, no `.` or `..`");
+            let text = format!(
+                "invalid file name `{name}`: path components must not be empty, `.` or `..`, or \
+                 contain a NUL byte"
+            );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         Ok(self.root.join(name))
     }
 }
 
-/// The lock of a file that is there. It belongs to this descriptor alone, so that another of the same process
-/// is refused like anybody else.
+/// Locks an existing file through a new descriptor. The lock belongs to that descriptor, so it also
+/// excludes other descriptors in the same process.
 fn try_lock(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
     let busy = |why| io::Error::new(io::ErrorKind::ResourceBusy, format!("locked: {why}"));
@@ -490,7 +498,7 @@ fn try_lock(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Calls `found(path, is_folder)` for every file and folder below `folder`.
+/// Calls `visit(path, is_dir)` for every file and directory under `dir`.
 fn walk(folder: &Path, found: &mut impl FnMut(&Path, bool)) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;

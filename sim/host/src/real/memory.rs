@@ -1,13 +1,13 @@
-//! Claims of the real backend: counted, so that a node can read back what it has stated. There is no limit
-//! and no collector: the allocator and the operating system have the last word, and what they give is
-//! not counted here.
+//! Memory reservations on the real backend. They are only counted, so that a node can read back the
+//! usage that it declared. There is no limit and no garbage collector. Actual allocations are left
+//! to the allocator and the operating system, and are not counted here.
 
 use std::collections::HashMap;
 use std::io;
 
 use crate::backend::MemoryOp;
 
-/// What is claimed, by number of the claim.
+/// The sizes of the current reservations, by id.
 #[derive(Default)]
 pub(super) struct Claims {
     total: u64,
@@ -16,7 +16,7 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    /// Answers a request; see [`MemoryOp`].
+    /// Handles a [`MemoryOp`].
     pub(super) fn answer(&mut self, op: MemoryOp) -> io::Result<u64> {
         let (claim, bytes) = match op {
             MemoryOp::Claim { bytes, .. } => {

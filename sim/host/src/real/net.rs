@@ -1,28 +1,32 @@
-//! Connections of a real machine: TCP. A frame is its length (i32, big-endian, never negative) and its
-//! bytes: Kafka's own framing, so that a node which speaks Kafka's protocol serves real clients.
+//! Connections on a real machine, over TCP. A frame is a length (big-endian, non-negative `i32`)
+//! followed by that many bytes. This is Kafka's framing, so a node that implements the Kafka
+//! protocol can serve real clients.
 //!
-//! Sending: frames go into a queue that one writer task per connection empties with vectored
-//! writes; the queue is the window (bytes in it count until the kernel took them). `send` waits for
-//! room, first come first served. Receiving: whoever calls `recv` reads the socket; what was read
-//! of a frame stays with the connection if the call is dropped. Memory for a frame grows as its
-//! bytes arrive ([`inbox`]); a frame that has begun must be whole in time.
+//! Sending: each connection has a queue, which a writer task drains with vectored writes. The queue
+//! is the send window, and bytes count against it until the kernel accepts them. `send` waits for
+//! space, in FIFO order.
 //!
-//! `Style::Datagram` is a TCP stream too, whose dialling end drops what does not fit the window
-//! instead of waiting: frames may be lost, never damaged. The accepting end cannot know the style
-//! and waits.
+//! Receiving: the caller of `recv` reads from the socket. If the call is dropped, the connection
+//! keeps any partial frame. A frame's buffer grows as its bytes arrive ([`inbox`]), and a started
+//! frame must be complete within a timeout.
 //!
-//! A listener keeps so many connections and no more ([`room`]); those that a node dials itself are
-//! counted apart, so that strangers at its ports cannot keep it from its peers.
+//! `Style::Datagram` also uses TCP, but the connecting side drops frames that do not fit in the
+//! window instead of waiting. Frames may be lost, but are never corrupted. The accepting side does
+//! not know the style, so it waits.
 //!
-//! Closing: half-close is a FIN after the queue; abort is a reset. A connection given up at both
-//! ends with unread input is read on for a while: closing it at once would reset it and destroy the
-//! last answers. Where it is this machine that breaks a connection, over what its peer sent or did
-//! not send, the log says why (`info`): the node only learns that it is gone.
+//! Each listener has a connection limit ([`admission`]). Outgoing connections are counted
+//! separately, so that incoming ones cannot stop a node from reaching its peers.
 //!
-//! A cut swallows frames without a word. Whoever dialled may say for how long that is borne: Linux then gives
-//! the connection up (TCP_USER_TIMEOUT), which its own back-off would only do after a quarter of an hour.
+//! Closing: a half-close sends a FIN after the queued frames, and an abort sends a reset. When both
+//! halves of a connection are closed, unread input is drained for a while. Closing immediately
+//! would send a reset, which would destroy the last responses. If this machine resets a connection
+//! because of the peer's behaviour, it logs the reason at `info` level. The node only sees that the
+//! connection is gone.
 //!
-//! Left out: TCP keep-alive (nodes have heartbeats), TLS, and addresses other than TCP ones.
+//! A partition drops frames silently. The connecting side can set a timeout (`TCP_USER_TIMEOUT`),
+//! after which Linux fails the connection. Without one, Linux retransmits for about 15 minutes.
+//!
+//! Not supported: TCP keep-alive (nodes have heartbeats), TLS, and non-TCP addresses.
 
 mod inbox;
 mod newcomer;
@@ -51,9 +55,9 @@ use newcomer::is_over_newcomer;
 use outbox::{Next, Outbox, Waiting, write_all};
 use room::{Occupant, Room, Seat, Share, Turn};
 
-/// How long unread input of a finished connection is read on.
+/// How long to drain the unread input of a closed connection.
 const LINGER: Duration = Duration::from_secs(5);
-/// How much of such input is read at once.
+/// The buffer size for draining unread input.
 const WASTE: usize = 16 << 10;
 
 #[derive(Default)]
@@ -72,11 +76,11 @@ struct Listening {
 
 pub(super) struct Sockets {
     limits: Limits,
-    /// Bounds of single listeners.
+    /// The limits of individual listeners.
     bounds: Vec<(Addr, Bounds)>,
     io: Handle,
     table: Mutex<Table>,
-    /// For the connections that this machine dials.
+    /// Limits the number of outgoing connections.
     dialled: Room<Conn>,
 }
 
@@ -106,7 +110,9 @@ impl Sockets {
                 Some(conn) => Step::Running(Box::pin(conn.recv())),
                 None => Step::Ready(Err(io::ErrorKind::NotConnected.into())),
             },
-            other => Step::Ready(Err(io::Error::other(format!("not for the net: {other:?}")))),
+            other => {
+                Step::Ready(Err(io::Error::other(format!("not a network operation: {other:?}"))))
+            }
         }
     }
 
@@ -121,11 +127,11 @@ impl Sockets {
         }
     }
 
-    /// Linux's TCP_USER_TIMEOUT, which counts milliseconds.
+    /// Sets Linux's `TCP_USER_TIMEOUT`, which is in milliseconds.
     pub(super) fn give_up_after(&self, id: ConnId, silence: Duration) {
         let Some(read) = self.conn(id).and_then(|conn| locked(&conn.read).clone()) else { return };
         let millis = silence.as_millis().clamp(1, i32::MAX as u128) as u32;
-        // It refuses nothing else than a value out of range.
+        // This can only fail for a value that is out of range.
         let _ = set_tcp_user_timeout(AsRef::<TcpStream>::as_ref(&*read), millis);
     }
 
@@ -138,7 +144,7 @@ impl Sockets {
         locked(&self.table).listeners.values().any(|listening| listening.addr == *addr)
     }
 
-    /// Whether any connection still has frames that the kernel did not take.
+    /// Returns whether any connection has frames that the kernel has not yet accepted.
     pub(super) fn queued(&self) -> bool {
         locked(&self.table).conns.values().any(|conn| locked(&conn.out).queued > 0)
     }
@@ -155,10 +161,11 @@ impl Sockets {
     async fn listen(self: Arc<Sockets>, addr: Addr) -> io::Result<Done> {
         let socket = TcpListener::bind(&*addr.0)
             .await
-            .map_err(|why| io::Error::new(why.kind(), format!("cannot listen at {addr}: {why}")))?;
+            .map_err(|why| io::Error::new(why.kind(), format!("cannot listen on {addr}: {why}")))?;
         let bounds = self.bounds.iter().find(|(at, _)| *at == addr).map(|(_, bounds)| *bounds);
         let mut limits = self.limits;
-        // Among strangers' unfinished frames one of the greatest length finds room.
+        // The buffer limit for connections that have not yet sent a complete frame fits one frame
+        // of the maximum length.
         let mut share = Share { strangers: 4 + limits.max_received, all: u64::MAX, turns: None };
         if let Some(bounds) = bounds {
             limits.connections = limits.connections.min(bounds.connections);
@@ -191,14 +198,14 @@ impl Sockets {
                     if let Some(refused) = listening.room.refuse() {
                         tracing::warn!(
                             target: "wavetank",
-                            %peer, refused, "too many connections; a newcomer is refused"
+                            %peer, refused, "too many connections; rejected a new connection"
                         );
                     }
                 }
                 Err(why) if is_over_newcomer(&why) => {}
                 Err(why) => {
-                    // Out of descriptors, for instance: a caller that retries at once must not
-                    // spin.
+                    // The process may be out of file descriptors, for example. Sleep, so that a
+                    // caller that retries immediately does not spin.
                     sleep(Duration::from_millis(50)).await;
                     return Err(why);
                 }
@@ -213,10 +220,14 @@ impl Sockets {
         style: Style,
     ) -> io::Result<Done> {
         let Some(seat) = self.dialled.invited() else {
-            return Err(io::Error::new(io::ErrorKind::QuotaExceeded, "too many connections"));
+            return Err(io::Error::new(
+                io::ErrorKind::QuotaExceeded,
+                "too many outgoing connections",
+            ));
         };
         let stream = timeout(within, TcpStream::connect(&*addr.0)).await.map_err(|_| {
-            let text = format!("{addr} did not answer within {}", crate::unit::show(within));
+            let text =
+                format!("connecting to {addr} timed out after {}", crate::unit::show(within));
             io::Error::new(io::ErrorKind::TimedOut, text)
         })?;
         let unreachable =
@@ -226,7 +237,8 @@ impl Sockets {
         Ok(self.adopt((stream, peer), style, self.limits, seat).0)
     }
 
-    /// Takes a connection in. One that is broken already is one like any other: its first use tells.
+    /// Registers a connection and starts its writer task. If the connection is already broken, its
+    /// first use reports the error.
     fn adopt(
         &self,
         (stream, peer): (TcpStream, SocketAddr),
@@ -275,7 +287,8 @@ impl Occupant for Conn {
     }
 
     fn evict(&self) {
-        let text = "it has sent no whole frame, and there are too many connections";
+        let text =
+            "evicted because there are too many connections and it has not sent a complete frame";
         drop(self.cut(io::ErrorKind::ConnectionAborted, text));
     }
 }
@@ -283,8 +296,11 @@ impl Occupant for Conn {
 impl Conn {
     fn send(&self, frame: Chunks) -> Step {
         if frame.len() > self.limits.max_frame {
-            let text =
-                format!("a frame of {} bytes; at most {}", frame.len(), self.limits.max_frame);
+            let text = format!(
+                "a frame of {} bytes exceeds the limit of {}",
+                frame.len(),
+                self.limits.max_frame
+            );
             return Step::Ready(Err(io::Error::new(io::ErrorKind::InvalidInput, text)));
         }
         let mut out = locked(&self.out);
@@ -308,7 +324,8 @@ impl Conn {
 
     fn try_send(&self, frame: Chunks) -> Result<(), TrySendError> {
         if frame.len() > self.limits.max_frame {
-            // It would never fit, and the peer would break the connection over it.
+            // The frame can never be sent, because the peer would reset the connection on receiving
+            // it.
             self.abort(io::ErrorKind::InvalidInput);
             return Err(TrySendError::Closed);
         }
@@ -321,14 +338,14 @@ impl Conn {
         Ok(())
     }
 
-    /// True when neither end is of use any more.
+    /// Closes one or both halves. Returns true once both are closed.
     fn close(&self, how: Close) -> bool {
         match how {
             Close::Abort => self.abort(io::ErrorKind::ConnectionAborted),
             Close::Half => locked(&self.out).half_closed = true,
             Close::Reader => locked(&self.out).reader_gone = true,
         }
-        // Nobody asks for more.
+        // No more frames will be read, so release any large-frame permit.
         if how != Close::Half
             && let Ok(mut inbox) = self.inbox.try_lock()
         {
@@ -339,8 +356,8 @@ impl Conn {
         out.half_closed && out.reader_gone
     }
 
-    /// Closing a socket with a linger time of zero sends a reset. It closes once the last reader
-    /// and the writer, both woken here, let go of it.
+    /// Resets the connection by closing its socket with a linger time of zero. The socket closes
+    /// once the reader and the writer, which are both woken here, have dropped it.
     fn abort(&self, kind: io::ErrorKind) {
         if let Some(read) = locked(&self.read).take() {
             let _ = AsRef::<TcpStream>::as_ref(&*read).set_zero_linger();
@@ -353,9 +370,10 @@ impl Conn {
         self.seat.leave();
     }
 
-    /// Breaks the connection over its peer, and says so.
+    /// Resets the connection because of the peer's behaviour, logs the reason, and returns it as an
+    /// error.
     fn cut(&self, kind: io::ErrorKind, why: &str) -> io::Error {
-        tracing::info!(target: "wavetank", peer = %self.peer, "breaks a connection: {why}");
+        tracing::info!(target: "wavetank", peer = %self.peer, "closing connection: {why}");
         self.abort(kind);
         io::Error::new(kind, why)
     }
@@ -390,7 +408,7 @@ impl Conn {
                 () = self.raised() => return Err(self.failure()),
                 ready = read.readable() => drop(ready?),
                 () = sleep(left.unwrap_or_default()), if left.is_some() => {
-                    let text = "a frame that had begun was not whole in time";
+                    let text = "timed out waiting for the rest of a frame";
                     return Err(self.cut(io::ErrorKind::TimedOut, text));
                 }
             }
@@ -401,7 +419,7 @@ impl Conn {
                 Ok(_) if inbox.turn.is_some() => {}
                 Ok(read) if self.seat.hold(read) => {}
                 Ok(_) => {
-                    let text = "unfinished frames hold too many bytes together";
+                    let text = "the listener's buffer limit for incomplete frames was exceeded";
                     return Err(self.cut(io::ErrorKind::QuotaExceeded, text));
                 }
                 Err(why) if why.kind() == io::ErrorKind::WouldBlock => {}
@@ -410,7 +428,7 @@ impl Conn {
         }
     }
 
-    /// Waits for the turn of a great frame that has begun.
+    /// Waits for a permit to receive the rest of a large frame.
     async fn await_turn(
         &self,
         turn: impl Future<Output = Option<Turn>>,
@@ -421,21 +439,22 @@ impl Conn {
             () = self.raised() => Err(self.failure()),
             turn = turn => Ok(turn),
             () = sleep(within) => {
-                let text = "a great frame had no turn in time: too many wait";
+                let text = "timed out waiting for buffer space for a large frame: too many are queued";
                 Err(self.cut(io::ErrorKind::TimedOut, text))
             }
         }
     }
 
     fn at_end(&self, inbox: &mut Inbox) -> io::Result<()> {
-        // What broke a connection is reported by the kernel once; if the writer heard of it, it is no orderly
-        // end. A broken pipe is: the peer had closed before.
+        // The kernel reports a connection error only once. If the writer received it, this EOF is
+        // not a graceful close. A broken pipe is the exception, because it means that the peer had
+        // already closed.
         let failed = locked(&self.out).failed;
         if let Some(kind) = failed.filter(|kind| *kind != io::ErrorKind::BrokenPipe) {
             return Err(kind.into());
         }
         if !inbox.bytes.is_empty() {
-            let text = "the connection ended within a frame";
+            let text = "the connection closed in the middle of a frame";
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
         }
         inbox.ended = true;
@@ -451,7 +470,7 @@ impl Conn {
         let _ = aborted.wait_for(|aborted| *aborted).await;
     }
 
-    /// The writer task: lives until the connection is finished or broken.
+    /// The writer task, which runs until the connection is closed or broken.
     async fn write_out(self: Arc<Conn>, mut write: OwnedWriteHalf) {
         let outcome = tokio_real::select! {
             biased;
@@ -461,7 +480,8 @@ impl Conn {
         if let Err(why) = outcome {
             locked(&self.out).fail(why.kind());
         }
-        // Dropping the half would send a FIN; by now one was sent, or a reset is to come.
+        // Dropping the write half would send a FIN. By now, either a FIN has been sent or a reset
+        // will follow.
         write.forget();
     }
 
@@ -487,7 +507,7 @@ impl Conn {
         Ok(())
     }
 
-    /// Reads to the end and keeps nothing.
+    /// Reads and discards input until EOF.
     async fn discard(&self) -> io::Result<()> {
         let read = locked(&self.read).clone();
         let Some(read) = read else { return Ok(()) };

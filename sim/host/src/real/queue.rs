@@ -1,7 +1,8 @@
-//! Work on one file, or on the names of all of them: one job after another, on whichever thread of the
-//! blocking pool is free. A sync leaves the queue as it begins, so that what comes behind it need not wait.
+//! A serial job queue for one file, or for all directory operations. Jobs run one at a time, on any
+//! free thread of the blocking pool. An fsync releases the queue when it starts, so that later jobs
+//! do not wait for it.
 //!
-//! Left out: what the jobs do, which is `disk`'s.
+//! The jobs themselves are in `disk`.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -12,12 +13,12 @@ use super::locked;
 
 pub(super) type Job = Box<dyn FnOnce() + Send>;
 
-/// Jobs that run one after another on the blocking pool, which they occupy only while there are
-/// any. One that says so lets those behind it go on beside it.
+/// Jobs that run sequentially on the blocking pool. The queue uses a thread only while it has jobs.
+/// A job marked as concurrent lets later jobs start while it runs.
 #[derive(Default)]
 pub(super) struct Queue(Mutex<(bool, VecDeque<(Job, Leaves)>)>);
 
-/// Whether a job leaves the queue as it begins.
+/// Whether later jobs may start while this job is running.
 pub(super) type Leaves = bool;
 
 impl Queue {

@@ -1,9 +1,8 @@
-//! Named threads and their tasks. A thread is an OS thread that drives a single-threaded runtime
-//! with neither sockets nor timers of its own; those belong to the machine's IO runtime. A task
-//! never leaves its thread. A panic is caught at the task's edge, noted, and answered by asking the
-//! machine to stop.
+//! Named threads and their tasks. Each thread is an OS thread that drives a single-threaded
+//! runtime. Sockets and timers belong to the machine's I/O runtime instead. A task never moves to
+//! another thread. A panic in a task is caught and recorded, and triggers a stop request.
 //!
-//! Not modelled: cores, quanta and priorities; the operating system schedules as it likes.
+//! Not modelled: cores, time slices and priorities. Scheduling is left to the operating system.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,7 +18,7 @@ use tokio_real::task::AbortHandle;
 use super::{Step, locked};
 use crate::backend::{BoxFuture, Done, TaskId, ThreadId};
 
-/// The thread of a machine that has ended.
+/// The placeholder thread id that is returned after the machine has shut down.
 const NO_THREAD: ThreadId = ThreadId::MAX;
 
 struct Worker {
@@ -39,9 +38,9 @@ type Tasks = Arc<Mutex<HashMap<TaskId, Entry>>>;
 
 pub(super) struct Threads {
     host: String,
-    /// `None` once the machine has ended.
+    /// `None` once the machine has shut down.
     workers: Mutex<Option<Vec<Worker>>>,
-    /// The threads of all workers, also after the end.
+    /// The OS thread ids of all workers, which are kept after shutdown.
     own: Mutex<Vec<std::thread::ThreadId>>,
     tasks: Tasks,
     next_task: AtomicU64,
@@ -49,7 +48,7 @@ pub(super) struct Threads {
     stop: watch::Sender<bool>,
 }
 
-/// Removes the task from the table when its future is gone, however that came about.
+/// Removes a task from the table when its future is dropped for any reason.
 struct Leaves {
     tasks: Tasks,
     id: TaskId,
@@ -76,7 +75,7 @@ impl Threads {
         }
     }
 
-    /// Whether the calling thread is one of these.
+    /// Returns whether the calling thread is one of this machine's workers.
     pub(super) fn run_here(&self) -> bool {
         locked(&self.own).contains(&std::thread::current().id())
     }
@@ -85,15 +84,18 @@ impl Threads {
         locked(&self.panics).clone()
     }
 
+    /// Returns the thread with this name, starting it if necessary.
+    ///
     /// # Panics
-    /// If the operating system gives no thread.
+    /// If the operating system cannot create a thread.
     pub(super) fn named(&self, name: &'static str) -> ThreadId {
         let mut workers = locked(&self.workers);
         let Some(workers) = workers.as_mut() else { return NO_THREAD };
         if let Some(index) = workers.iter().position(|w| w.name == name) {
             return index as ThreadId;
         }
-        let runtime = Builder::new_current_thread().build().expect("a runtime without drivers");
+        let runtime =
+            Builder::new_current_thread().build().expect("failed to build the thread's runtime");
         let handle = runtime.handle().clone();
         let quit = Arc::new(Notify::new());
         let (ends, ended) = mpsc::channel();
@@ -101,11 +103,11 @@ impl Threads {
         let thread = std::thread::Builder::new().name(format!("{}/{name}", self.host));
         let thread = thread.spawn(move || {
             runtime.block_on(asked.notified());
-            // The tasks are dropped here, on their own thread.
+            // Drop the tasks here, on the thread that ran them.
             drop(runtime);
             let _ = ends.send(());
         });
-        let id = thread.expect("the system gives a thread").thread().id();
+        let id = thread.expect("failed to spawn a thread").thread().id();
         locked(&self.own).push(id);
         workers.push(Worker { name, runtime: handle, quit, ended, id });
         (workers.len() - 1) as ThreadId
@@ -119,7 +121,7 @@ impl Threads {
         };
         let (ends, ended) = oneshot::channel();
         let leaves = Leaves { tasks: self.tasks.clone(), id, _ended: ends };
-        // In the table before it starts, since it may end before `spawn` returns.
+        // Register the task before starting it, because it may end before `spawn` returns.
         locked(&self.tasks).insert(id, Entry { abort: None, ended: Some(ended) });
         let panics = self.panics.clone();
         let stop = self.stop.clone();
@@ -154,7 +156,7 @@ impl Threads {
         }))
     }
 
-    /// Drops all tasks; waits at most `patience` for jobs that hold a thread.
+    /// Drops all tasks. Waits at most `timeout` for jobs that are occupying a thread.
     pub(super) fn end(&self, patience: Option<Duration>) {
         let workers = locked(&self.workers).take().unwrap_or_default();
         for worker in &workers {
@@ -169,14 +171,14 @@ impl Threads {
     }
 }
 
-/// Runs a task to its end; the message if that end was a panic.
+/// Runs a task to completion. Returns the panic message if it panicked.
 async fn contained(mut task: BoxFuture) -> Option<String> {
     std::future::poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
         Ok(poll) => poll.map(|()| None),
         Err(payload) => {
             let text = payload.downcast_ref::<&str>().map(|s| s.to_string());
             let text = text.or_else(|| payload.downcast_ref::<String>().cloned());
-            Poll::Ready(Some(text.unwrap_or_else(|| "a panic without words".to_string())))
+            Poll::Ready(Some(text.unwrap_or_else(|| "panic with a non-string payload".to_string())))
         }
     })
     .await

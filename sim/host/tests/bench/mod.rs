@@ -1,8 +1,8 @@
-//! A bench of two real machines in this process, for the conformance suite. Every bench has
-//! loopback addresses of its own (Linux answers on all of 127.0.0.0/8), so that no port is shared
-//! between cases or with the operating system's own choice of ports.
+//! A test bench for the conformance suite, with two real machines in this process. Each bench uses
+//! distinct loopback addresses (Linux accepts all of 127.0.0.0/8), so its ports cannot conflict
+//! with other cases or with ephemeral ports.
 //!
-//! `Dress` lets a test put a backend around the real one.
+//! A test can wrap the real backend with a `BackendWrapper`.
 
 mod way;
 
@@ -17,15 +17,15 @@ use host::conformance::{Bench, BoxFuture, Case, Outcome, Way};
 use host::real::Machine;
 use host::{Addr, Host};
 
-/// Puts a backend around a machine's own.
+/// Wraps a machine's backend in another backend.
 pub type Dress = Arc<dyn Fn(Arc<dyn Backend>) -> Arc<dyn Backend> + Send + Sync>;
 
-/// Whether a reboot is one.
+/// Whether `Bench::reboot` really reboots the host.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Reboots {
-    /// It ends the old boot and starts another.
+    /// Ends the old boot and starts a new one.
     Real,
-    /// It does nothing: the old boot lives on.
+    /// Does nothing, so the old boot keeps running.
     Pretended,
 }
 
@@ -40,7 +40,7 @@ pub fn pause_cases() -> RwLockWriteGuard<'static, ()> {
     RUNNING.write().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Two machines and where they are.
+/// Two real machines, with their addresses and data directories.
 pub struct RealBench {
     net: u32,
     root: PathBuf,
@@ -50,13 +50,14 @@ pub struct RealBench {
 }
 
 impl RealBench {
-    /// Boots `n1` and `n2` on empty folders.
+    /// Boots `n1` and `n2` with empty data directories.
     pub fn start(dress: Dress, reboots: Reboots) -> Arc<RealBench> {
         let number = NEXT.fetch_add(1, Ordering::SeqCst);
         let name = format!("wavetank-bench-{}-{number}", std::process::id());
         let root = std::env::temp_dir().join(name);
         let _ = std::fs::remove_dir_all(&root);
-        // 15 bits of the process and 7 of the bench: tests of several processes may run at a time.
+        // Use 15 bits of the pid and 7 bits of the bench number, because several test processes may
+        // run concurrently.
         let net = (std::process::id() & 0x7fff) << 7 | (number & 0x7f);
         let bench = RealBench { net, root, dress, reboots, machines: Mutex::default() };
         for name in ["n1", "n2"] {
@@ -67,17 +68,18 @@ impl RealBench {
     }
 
     fn boot(&self, name: &str) -> (Machine, Host) {
-        // One folder is common to all.
+        // All machines share the `common` directory.
         for folder in [self.root.join("common"), self.root.join(name)] {
             std::fs::create_dir_all(folder).unwrap();
         }
         let _ = std::os::unix::fs::symlink("../common", self.root.join(name).join("common"));
-        let machine = Machine::builder(name, self.root.join(name)).start().expect("a machine");
+        let machine =
+            Machine::builder(name, self.root.join(name)).start().expect("the machine starts");
         let host = Host::new((self.dress)(machine.backend()));
         (machine, host)
     }
 
-    /// Ends both machines and removes their folders; not from a task.
+    /// Shuts down both machines and removes their directories. Must not be called from a task.
     fn end(&self) {
         let machines = std::mem::take(&mut *self.machines.lock().unwrap());
         for (_, (machine, _)) in machines {
@@ -93,7 +95,8 @@ impl RealBench {
     }
 }
 
-/// What the suite sees; a type of its own because a reboot needs the bench itself.
+/// The [`Bench`] implementation. It wraps an `Arc`, because a reboot needs an owned reference to
+/// the bench.
 pub struct Shared(pub Arc<RealBench>);
 
 impl Bench for Shared {
@@ -106,12 +109,13 @@ impl Bench for Shared {
     }
 
     fn dead_addr(&self) -> Addr {
-        // Nobody serves port 1.
+        // Port 1 has no listener.
         self.addr("n2", 1)
     }
 
     fn way(&self, port: u16) -> Option<Arc<dyn Way>> {
-        // No address of `n2` itself: it is taken only if somebody listens there.
+        // The relay listens on `n1`'s address, so that `n2`'s address stays free for the case's
+        // listener.
         Some(way::Relay::start(self.addr("n1", port), self.addr("n2", port)))
     }
 
@@ -122,16 +126,17 @@ impl Bench for Shared {
         let bench = self.0.clone();
         let name = name.to_string();
         let (tx, rx) = tokio_real::sync::oneshot::channel();
-        // Ending a machine blocks, which a task must not do.
+        // Shutdown blocks, so it cannot run in a task.
         std::thread::spawn(move || {
-            let (old, _) = bench.machines.lock().unwrap().remove(&name).expect("a machine");
+            let (old, _) =
+                bench.machines.lock().unwrap().remove(&name).expect("the machine is running");
             old.shutdown();
             let booted = bench.boot(&name);
             let host = booted.1.clone();
             bench.machines.lock().unwrap().insert(name, booted);
             let _ = tx.send(host);
         });
-        Box::pin(async move { rx.await.expect("the next boot") })
+        Box::pin(async move { rx.await.expect("the reboot completes") })
     }
 
     fn ask_stop(&self, name: &str) {
@@ -139,7 +144,7 @@ impl Bench for Shared {
     }
 }
 
-/// Runs one case on a task of `n1`.
+/// Runs one case in a task on `n1`.
 pub fn run(case: &Case, dress: Dress, reboots: Reboots) -> Outcome {
     let _running = RUNNING.read().unwrap_or_else(PoisonError::into_inner);
     let bench = RealBench::start(dress, reboots);
@@ -151,7 +156,7 @@ pub fn run(case: &Case, dress: Dress, reboots: Reboots) -> Outcome {
     });
     let outcome = match rx.recv_timeout(Duration::from_secs(60)) {
         Ok(outcome) => outcome,
-        Err(mpsc::RecvTimeoutError::Timeout) => Err("the case hangs".to_string()),
+        Err(mpsc::RecvTimeoutError::Timeout) => Err("the case timed out".to_string()),
         Err(mpsc::RecvTimeoutError::Disconnected) => Err("the case panicked".to_string()),
     };
     bench.end();

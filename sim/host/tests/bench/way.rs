@@ -1,7 +1,7 @@
-//! A way between two real machines that can be cut: a relay whose sockets then drop each packet of
-//! the dialling end before TCP sees it, so that nothing is confirmed and nobody is told. That is
-//! what a cut cable is to the sender's kernel. Packets towards the dialling end are not swallowed;
-//! while nothing comes in, none are sent.
+//! A TCP relay between two real machines, which can simulate a partition. While partitioned, a
+//! socket filter drops every packet from the connecting side before TCP sees it, so the sender gets
+//! neither an ACK nor an error. To the sender's kernel, this looks like a cut cable. Packets
+//! towards the connecting side are not dropped, but none are sent while nothing is received.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -11,7 +11,7 @@ use host::Addr;
 use host::conformance::Way;
 use socket2::{SockFilter, SockRef};
 
-/// The only instruction of a filter that lets nothing pass: BPF_RET, no byte.
+/// A one-instruction BPF program that drops every packet: `BPF_RET` with a length of 0.
 const NOTHING: SockFilter = SockFilter::new(6, 0, 0, 0);
 
 pub struct Relay {
@@ -21,7 +21,7 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Listens at `from`, and takes whoever dials there on to `to`.
+    /// Listens on `from`, and forwards each connection to `to`.
     pub fn start(from: Addr, to: Addr) -> Arc<Relay> {
         let listener = TcpListener::bind(&*from.0).unwrap();
         let relay = Arc::new(Relay { addr: from, listener, open: Mutex::default() });
@@ -40,7 +40,7 @@ impl Relay {
     }
 }
 
-/// Passes on what comes, and the end.
+/// Forwards data and EOF from `from` to `to`, on a new thread.
 fn pass(from: &TcpStream, to: &TcpStream) {
     let mut from = from.try_clone().unwrap();
     let mut to = to.try_clone().unwrap();
@@ -65,13 +65,13 @@ impl Way for Relay {
         let sockets = open.iter().map(SockRef::from).chain([SockRef::from(&self.listener)]);
         for socket in sockets {
             let done = if cut { socket.attach_filter(&[NOTHING]) } else { socket.detach_filter() };
-            done.expect("a filter");
+            done.expect("the socket filter can be attached and detached");
         }
     }
 }
 
 impl Drop for Relay {
-    /// Wakes the thread that accepts, which then ends, and those that read.
+    /// Wakes the accepting and reading threads, so that they exit.
     fn drop(&mut self) {
         for stream in self.open.lock().unwrap().iter() {
             let _ = stream.shutdown(Shutdown::Both);

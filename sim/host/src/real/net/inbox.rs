@@ -1,12 +1,13 @@
-//! What has arrived on one connection and is no whole frame yet. Memory follows the bytes that came, not the
-//! length that was announced: the buffer at most doubles, and a connection that says nothing has none. Who
-//! has sent a long frame gets as much room for the next at once, within bounds, so that nothing is moved as
-//! it grows; a great frame whose turn has come ([`super::room`]) gets room for all of it. A length beyond
-//! the bound, or a negative one, is refused as soon as its four bytes are there. The time that a reader has
-//! waited for the rest of a frame is summed up; while nobody reads, nobody is kept waiting, and that time
-//! does not count.
+//! The receive buffer of a connection, which holds a partially received frame.
 //!
-//! Left out: a bound on the time between frames; that is the node's, which knows what it waits for.
+//! Memory use depends on the bytes received, not on the declared length. The buffer at most doubles
+//! per step, and a silent connection has no buffer. After a long frame, the same capacity (up to a
+//! limit) is reserved for the next frame in one step, to avoid copying as it grows. A large frame
+//! that holds a permit ([`super::admission`]) gets its full size immediately. A negative or
+//! excessive length is rejected as soon as its four bytes arrive.
+//!
+//! The frame timeout counts only the time that readers spend waiting for the rest of a frame. There
+//! is no timeout between frames. That is left to the node, which knows when to expect one.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -16,30 +17,30 @@ use bytes::{Buf, BytesMut};
 use super::room::Turn;
 use crate::Chunks;
 
-/// Room for the first bytes of a frame whose length is not known yet.
+/// The initial buffer size, used before a frame's length is known.
 const FIRST_READ: usize = 4 << 10;
-/// The step in which a longer frame's buffer begins to grow.
+/// The first increment by which the buffer grows for a longer frame.
 const READ_STEP: usize = 16 << 10;
-/// The most that a connection gets at once because its last frame was as long.
+/// The maximum capacity that is reserved in advance because the previous frame was that long.
 const TRUSTED: usize = 1 << 20;
-/// Room that is left over is used first, if it is so much.
+/// Spare capacity of at least this many bytes is used before the buffer grows.
 const WORTH_A_READ: usize = 512;
 
 #[derive(Default)]
 pub(super) struct Inbox {
     pub(super) bytes: BytesMut,
-    /// Bytes of the next frame with its length; 0 while that is not known.
+    /// The length of the next frame including its prefix, or 0 if not yet known.
     whole: usize,
-    /// The same of the last one.
+    /// The length of the previous frame including its prefix.
     last: usize,
     /// How long readers have waited for the rest of the next frame.
     waited: Duration,
-    /// The turn of a great frame: the next one, or the last one for as long as nobody asks for more.
+    /// The permit for a large frame. It is held until the node requests the frame after it.
     pub(super) turn: Option<Turn>,
     pub(super) ended: bool,
 }
 
-/// Somebody waits for more bytes, until this is dropped.
+/// A guard that measures a reader's wait for more bytes, and adds it to the total when dropped.
 pub(super) struct Waits<'a> {
     sum: &'a mut Duration,
     since: Instant,
@@ -52,12 +53,13 @@ impl Drop for Waits<'_> {
 }
 
 impl Inbox {
-    /// The next frame if all of it is here.
+    /// Removes and returns the next frame, if it is complete.
     pub(super) fn frame(&mut self, max: u64) -> io::Result<Option<Chunks>> {
         let Some(head) = self.bytes.first_chunk::<4>() else { return Ok(None) };
         let announced = i32::from_be_bytes(*head);
         let Some(len) = u32::try_from(announced).ok().filter(|len| u64::from(*len) <= max) else {
-            let text = format!("a frame of {announced} bytes is announced; allowed are 0 to {max}");
+            let text =
+                format!("the peer declared a frame of {announced} bytes; allowed: 0 to {max}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         };
         self.whole = 4 + len as usize;
@@ -68,37 +70,39 @@ impl Inbox {
         self.waited = Duration::ZERO;
         self.bytes.advance(4);
         let frame = self.bytes.split_to(len as usize).freeze();
-        // The room behind a frame is of the same memory, all of which it would keep until more comes.
+        // The spare capacity shares the frame's allocation, and would keep all of it alive until
+        // more data arrives.
         if self.bytes.is_empty() && frame.len() > READ_STEP {
             self.bytes = BytesMut::new();
         }
         Ok(Some(frame.into()))
     }
 
-    /// Bytes of the next frame with its length; 0 while that is not known.
+    /// The length of the next frame including its prefix, or 0 if not yet known.
     pub(super) fn whole(&self) -> u64 {
         self.whole as u64
     }
 
-    /// What is left of the time that a frame may take; `None` if none has begun.
+    /// Returns the time left until the frame timeout `within` expires, or `None` if no frame has
+    /// started.
     pub(super) fn left(&self, within: Duration) -> Option<Duration> {
         (!self.bytes.is_empty()).then(|| within.saturating_sub(self.waited))
     }
 
-    /// Counts the time until the answer is dropped, if a frame has begun.
+    /// If a frame has started, returns a guard that counts waiting time until it is dropped.
     pub(super) fn waits(&mut self) -> Option<Waits<'_>> {
         let begun = !self.bytes.is_empty();
         begun.then(|| Waits { sum: &mut self.waited, since: Instant::now() })
     }
 
-    /// Makes room for what is about to be read: called when there is something.
+    /// Reserves buffer space for the next read. Called once the socket is readable.
     pub(super) fn make_room(&mut self) {
         let here = self.bytes.len();
         let step = match self.whole {
             0 => FIRST_READ,
-            // There is room for all of it.
+            // The permit covers the whole frame.
             whole if self.turn.is_some() => whole.saturating_sub(here),
-            // Doubling, and no more than is missing.
+            // Double the buffer, but not beyond the end of the frame.
             whole => {
                 let trusted = self.last.min(TRUSTED);
                 here.max(READ_STEP).max(trusted).min(whole.saturating_sub(here))
@@ -118,7 +122,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn memory_follows_what_came_and_not_what_was_announced(
+        fn memory_depends_on_received_bytes_not_declared_length(
             announced in 0u32..64 << 20, came in 0usize..300_000, piece in 1usize..70_000,
         ) {
             let mut inbox = Inbox::default();
@@ -142,7 +146,7 @@ mod tests {
         }
 
         #[test]
-        fn who_has_sent_a_long_frame_has_room_for_the_next(length in 20_000usize..3 << 20) {
+        fn long_frame_preallocates_for_the_next(length in 20_000usize..3 << 20) {
             let mut inbox = Inbox::default();
             let mut room = || {
                 inbox.bytes.extend_from_slice(&(length as u32).to_be_bytes());
@@ -160,7 +164,7 @@ mod tests {
         }
 
         #[test]
-        fn a_length_beyond_the_bound_or_below_nothing_is_refused(announced: i32, max in 0u64..64 << 20) {
+        fn negative_or_excessive_length_is_rejected(announced: i32, max in 0u64..64 << 20) {
             let mut inbox = Inbox::default();
             inbox.bytes.extend_from_slice(&announced.to_be_bytes());
             let allowed = u64::try_from(announced).is_ok_and(|len| len <= max);
@@ -168,7 +172,7 @@ mod tests {
         }
 
         #[test]
-        fn frames_come_out_as_they_went_in(
+        fn frames_round_trip(
             frames in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..9000), 1..6),
             piece in 1usize..6000,
         ) {

@@ -1,15 +1,16 @@
-//! What accepting a connection may fail over: the connection that came, or what this machine lacks.
-//! The first is over with that connection; after the second a listener has to wait, or it would spin.
+//! Classifies `accept` errors. Some concern only the incoming connection, so the listener can retry
+//! immediately. Others mean that this machine lacks a resource, so the listener must wait, or it
+//! would spin.
 //!
-//! Source: accept(2), on errors of the network.
+//! See the section on network errors in accept(2).
 
 use std::io;
 
 use rustix::io::Errno;
 
-/// Whether it is the connection that came which could not be accepted, and the next one is as good as ever:
-/// accept(2) passes on what the network had to say of that one, and is to be called again. What this machine
-/// lacks (descriptors, memory) it lacks for the next one too.
+/// Returns whether an `accept` error concerns only the incoming connection. accept(2) passes on
+/// that connection's network errors, and should then be retried. A lack of local resources
+/// (descriptors, memory) would also affect the next connection.
 pub(super) fn is_over_newcomer(why: &io::Error) -> bool {
     const OVER_NEWCOMER: [Errno; 12] = [
         Errno::CONNABORTED,
@@ -33,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_machine_lacks_is_waited_for() {
+    fn resource_exhaustion_is_not_a_per_connection_error() {
         let passes = |errno: Errno| is_over_newcomer(&errno.into());
         assert!([Errno::CONNABORTED, Errno::PROTO, Errno::HOSTUNREACH].into_iter().all(passes));
         assert!(![Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM].into_iter().any(passes));

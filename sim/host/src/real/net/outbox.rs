@@ -1,8 +1,9 @@
-//! What one connection has yet to send: the frames in its window, those that wait for room in it, and the one
-//! write to the operating system that comes next. The window counts bytes until the kernel took them, and for
-//! each frame what it takes beside them: a reader that reads nothing is answered with many that are short.
+//! The send queue of a connection: the frames in its window, the frames waiting for space, and the
+//! next write to the socket. Bytes count against the window until the kernel accepts them. Each
+//! frame also counts a fixed overhead, because many short responses can pile up for a peer that
+//! does not read.
 //!
-//! Left out: the socket's own states (`net`), and any order but that of the calls.
+//! Frames are always sent in call order. The socket's state is in `net`.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -14,12 +15,13 @@ use tokio_real::sync::oneshot;
 use crate::Chunks;
 use crate::backend::Done;
 
-/// What a frame in the window counts beside its bytes: about the memory that the shortest takes.
+/// The overhead that each frame counts against the window, roughly the memory used by the shortest
+/// frame.
 const FRAME_COST: u64 = 256;
-/// How many slices go into one write.
+/// The maximum number of slices per vectored write.
 const WRITE_SLICES: usize = 128;
 
-/// A frame whose sender waits until the window has room for it.
+/// A frame whose sender is waiting for space in the window.
 pub(super) struct Waiting {
     pub(super) frame: Chunks,
     pub(super) taken: oneshot::Sender<io::Result<Done>>,
@@ -28,7 +30,7 @@ pub(super) struct Waiting {
 #[derive(Default)]
 pub(super) struct Outbox {
     queue: VecDeque<Chunks>,
-    /// What is in the queue or on its way to the kernel, as the window counts it.
+    /// The bytes that are queued or being written, including the overhead per frame.
     pub(super) queued: u64,
     pub(super) waiting: VecDeque<Waiting>,
     pub(super) half_closed: bool,
@@ -37,7 +39,7 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Takes a frame if there is room and nobody waits for that; else it comes back.
+    /// Queues the frame if it fits and no other sender is waiting. Otherwise returns it.
     pub(super) fn offer(&mut self, frame: Chunks, window: u64) -> Result<(), Chunks> {
         if !self.waiting.is_empty() || !self.has_room(&frame, window) {
             return Err(frame);
@@ -55,7 +57,7 @@ impl Outbox {
         self.queue.push_back(frame);
     }
 
-    /// Moves waiting frames into the window. Those whose sender no longer waits are not sent.
+    /// Moves waiting frames into the window. Discards frames whose sender has stopped waiting.
     pub(super) fn admit(&mut self, window: u64) {
         while let Some(first) = self.waiting.front() {
             if !first.taken.is_closed() && !self.has_room(&first.frame, window) {
@@ -80,13 +82,14 @@ impl Outbox {
         }
     }
 
-    /// Takes frames for one write, with their lengths in front.
+    /// Returns the writer's next action, dequeuing as many frames as fit in one write and adding
+    /// their length prefixes.
     pub(super) fn next(&mut self) -> Next {
         let mut parts = VecDeque::new();
         let mut taken = 0;
         while parts.len() < WRITE_SLICES {
             let Some(frame) = self.queue.pop_front() else { break };
-            // The bound on a frame keeps its length below 2^31.
+            // The frame size limit keeps the length below 2^31.
             parts.push_back(Bytes::copy_from_slice(&(frame.len() as u32).to_be_bytes()));
             parts.extend(frame.parts().cloned());
             taken += cost(&frame);
@@ -94,7 +97,8 @@ impl Outbox {
         if !parts.is_empty() {
             return Next::Write(parts, taken);
         }
-        // An aborted connection must not end in order: a FIN would hide the reset to come.
+        // An aborted connection must not close gracefully, because a FIN would hide the reset that
+        // follows.
         let finished = self.half_closed && self.waiting.is_empty() && self.failed.is_none();
         if finished { Next::Finish } else { Next::Wait }
     }
@@ -104,15 +108,15 @@ fn cost(frame: &Chunks) -> u64 {
     frame.len() + FRAME_COST
 }
 
-/// What the writer task does next.
+/// The writer task's next action.
 pub(super) enum Next {
-    /// These slices, whose frames count so much.
+    /// Write these slices, which free the given number of bytes in the window.
     Write(VecDeque<Bytes>, u64),
     Wait,
     Finish,
 }
 
-/// Writes all of these slices.
+/// Writes all of `parts` to the socket.
 pub(super) async fn write_all(
     write: &OwnedWriteHalf,
     mut parts: VecDeque<Bytes>,

@@ -1,16 +1,18 @@
-//! How many connections a listener keeps, and who must go when there are too many. A connection is a
-//! stranger until its first whole frame has come. When the room is full the oldest stranger gives
-//! way to a newcomer, so that those who connect and say nothing keep nobody out; where all have
-//! spoken it is the newcomer that goes. Strangers together may also hold only so many bytes of
-//! frames that are not whole, and so may all others; each of these has its first bytes free, so that
-//! whoever sends great frames slowly stops nobody who sends small ones.
+//! Admission control: limits on a listener's connections and on the memory that they use.
 //!
-//! The greatest frames wait for their turn instead: their bytes stay with their senders until there is room
-//! for all of them. A turn lasts until the node asks that connection for more, for by then it has dealt with
-//! the frame. Strangers have none.
+//! A connection is *unverified* until its first complete frame arrives. When the listener is full,
+//! a new connection evicts the oldest unverified one, so that silent connections cannot lock others
+//! out. If all connections are verified, the new one is rejected. Unverified connections share one
+//! limit on the bytes of incomplete frames, and verified connections share another. Each verified
+//! connection also has a small allowance, so that peers that send large frames slowly cannot block
+//! peers that send small ones.
 //!
-//! Left out: bounds for one peer address, because many honest clients may share one, and judging
-//! what a first frame says, which only the node can.
+//! The largest frames wait for a permit instead, and are not read until there is buffer space for
+//! the whole frame. A permit is held until the node requests that connection's next frame, by which
+//! time it has processed the large one. Unverified connections get no permits.
+//!
+//! Not supported: limits per peer address, because many legitimate clients may share one, and
+//! validation of the first frame's contents, which only the node can do.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -20,10 +22,10 @@ use tokio_real::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::super::locked;
 
-/// A connection as its room sees it.
+/// A connection that a [`ConnLimiter`] tracks and can evict.
 pub(super) trait Occupant {
     fn seat(&self) -> &Seat;
-    /// Breaks the connection.
+    /// Resets the connection.
     fn evict(&self);
 }
 
@@ -33,24 +35,25 @@ pub(super) struct Room<C> {
     refused: AtomicU64,
 }
 
-/// Bytes of an unfinished frame that one who has spoken holds beside the common share.
+/// The bytes of an incomplete frame that a verified connection may buffer even if the shared limit
+/// is exceeded.
 const FREE: u64 = 64 << 10;
 
-/// A longer frame waits for its turn.
+/// Frames longer than this many bytes need a permit.
 const GREAT: u64 = 4 << 20;
-/// Turns are counted in so many bytes.
+/// The number of bytes that one semaphore permit represents.
 const UNIT: u64 = 4 << 10;
 
-/// The turn of a great frame, which ends when it is dropped.
+/// Permission to buffer a large frame. Dropping it frees the budget.
 pub(super) type Turn = OwnedSemaphorePermit;
 
-/// How many bytes of unfinished frames may be held together.
+/// Limits on the total buffered bytes of incomplete frames.
 pub(super) struct Share {
-    /// By strangers.
+    /// The limit for connections that have not yet sent a complete frame.
     pub(super) strangers: u64,
-    /// By those who have spoken.
+    /// The limit for connections that have sent a complete frame.
     pub(super) all: u64,
-    /// By great frames whose turn it is; none if these take no turns.
+    /// The limit for large frames that hold a permit, or `None` if they need no permit.
     pub(super) turns: Option<u64>,
 }
 
@@ -63,7 +66,7 @@ struct Count {
     others_hold: AtomicU64,
 }
 
-/// A connection's place; given back with `leave` or by being dropped.
+/// A connection's slot in a [`ConnLimiter`]. It is released by `release` or when dropped.
 pub(super) struct Seat {
     count: Arc<Count>,
     stranger: AtomicBool,
@@ -88,17 +91,17 @@ impl<C: Occupant> Room<C> {
         }
     }
 
-    /// A place for one who was invited; `None` if there is none.
+    /// Returns a slot for an outgoing connection, or `None` if all slots are in use.
     pub(super) fn invited(&self) -> Option<Seat> {
         (!self.full()).then(|| self.seat(false))
     }
 
-    /// A place for a stranger, for which another stranger may have to go.
+    /// Returns a slot for an incoming connection, evicting an unverified connection if necessary.
     pub(super) fn stranger(&self) -> Option<Seat> {
         (!self.full() || self.evict_one()).then(|| self.seat(true))
     }
 
-    /// Remembers the stranger who took the last place given out.
+    /// Records a newly admitted connection as a candidate for eviction.
     pub(super) fn took(&self, conn: &Arc<C>) {
         let mut strangers = locked(&self.strangers);
         if strangers.len() >= 2 * self.count.most {
@@ -107,7 +110,8 @@ impl<C: Occupant> Room<C> {
         strangers.push_back(Arc::downgrade(conn));
     }
 
-    /// Counts one who found no place; how many there were, when it is time to say so again.
+    /// Counts a rejected connection. Returns the total when it should be logged, which is at powers
+    /// of two.
     pub(super) fn refuse(&self) -> Option<u64> {
         let refused = 1 + self.refused.fetch_add(1, Ordering::Relaxed);
         refused.is_power_of_two().then_some(refused)
@@ -144,13 +148,14 @@ impl Seat {
         self.stranger.load(Ordering::Relaxed) && !self.left.load(Ordering::Relaxed)
     }
 
-    /// A whole frame has come.
+    /// Records that a complete frame has arrived, which verifies the connection and releases its
+    /// buffered bytes.
     pub(super) fn has_spoken(&self) {
         self.release();
         self.stranger.store(false, Ordering::Relaxed);
     }
 
-    /// Counts bytes of a frame that is not whole. False if too many are then held.
+    /// Accounts for more bytes of an incomplete frame. Returns false if that exceeds the limit.
     pub(super) fn hold(&self, bytes: usize) -> bool {
         let bytes = bytes as u64;
         let (sum, most) = self.common();
@@ -159,14 +164,16 @@ impl Seat {
         sum <= most || (own <= FREE && !self.stranger.load(Ordering::Relaxed))
     }
 
-    /// The turn of a frame of so many bytes, once it comes; `None` if it needs none.
+    /// Returns a future that acquires a permit for a frame of `frame_len` bytes, or `None` if the
+    /// frame needs no permit.
     pub(super) fn turn(&self, frame: u64) -> Option<impl Future<Output = Option<Turn>> + use<>> {
         let turns = self.count.turns.as_ref().filter(|_| frame > GREAT && !self.is_stranger())?;
         let turn = turns.clone().acquire_many_owned(units(frame));
         Some(async move { turn.await.ok() })
     }
 
-    /// What is held by all of this seat's kind, and may be.
+    /// Returns the shared byte counter and the limit for this connection's class (verified or
+    /// unverified).
     fn common(&self) -> (&AtomicU64, u64) {
         let Count { share, strangers_hold, others_hold, .. } = &*self.count;
         match self.stranger.load(Ordering::Relaxed) {
@@ -179,7 +186,7 @@ impl Seat {
         self.common().0.fetch_sub(self.held.swap(0, Ordering::Relaxed), Ordering::Relaxed);
     }
 
-    /// The connection is broken or gone.
+    /// Releases the slot of a connection that was reset or closed.
     pub(super) fn leave(&self) {
         if !self.left.swap(true, Ordering::Relaxed) {
             self.count.present.fetch_sub(1, Ordering::Relaxed);
@@ -191,7 +198,7 @@ impl Seat {
 impl Drop for Seat {
     fn drop(&mut self) {
         self.leave();
-        // What was held by a call that was under way while the seat was left.
+        // Release bytes that a concurrent call added while the slot was being released.
         self.release();
     }
 }
@@ -218,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_who_said_nothing_gives_way_and_nobody_else() {
+    fn only_the_oldest_unverified_connection_is_evicted() {
         let room = Room::new(3, Share { strangers: 100, all: 100, turns: None });
         let guests: Vec<_> = (0..3).map(|_| enter(&room).unwrap()).collect();
         guests[0].0.has_spoken();
@@ -237,14 +244,17 @@ mod tests {
     }
 
     #[test]
-    fn strangers_hold_so_much_and_give_it_back() {
+    fn unverified_connections_share_a_limit_and_release_bytes() {
         let room = Room::new(9, Share { strangers: 100, all: 2_000_000, turns: None });
         let a = enter(&room).unwrap();
         let b = enter(&room).unwrap();
         assert!(a.0.hold(60) && b.0.hold(40));
         assert!(!b.0.hold(1));
         a.0.has_spoken();
-        assert!(a.0.hold(1_000_000), "one who has spoken is no longer counted with them");
+        assert!(
+            a.0.hold(1_000_000),
+            "a verified connection no longer counts against the unverified limit"
+        );
         assert!(b.0.hold(59));
         drop((a, b));
         assert_eq!(room.count.strangers_hold.load(Ordering::Relaxed), 0);
@@ -252,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn great_unfinished_frames_stop_nobody_who_sends_small_ones() {
+    fn large_incomplete_frames_do_not_block_small_ones() {
         let room = Room::new(9, Share { strangers: 0, all: 200_000, turns: None });
         let a = enter(&room).unwrap();
         let b = enter(&room).unwrap();
@@ -264,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_told_ever_more_rarely() {
+    fn rejections_are_logged_at_powers_of_two() {
         let room: Room<Guest> = Room::new(0, Share { strangers: 0, all: 0, turns: None });
         let told: Vec<u64> = (0..1000).filter_map(|_| room.refuse()).collect();
         assert_eq!(told, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512]);
