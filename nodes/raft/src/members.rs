@@ -1,14 +1,14 @@
-//! Who belongs to a group: voters, of whom majorities are made, and learners, who follow and do not
-//! count. All of them are known hosts; a host that is neither runs, follows nothing and never
-//! stands for election.
+//! Group membership: voters, which form majorities, and learners, which replicate the log but do
+//! not count towards a majority. Every member is a known host. A host that is not a member runs,
+//! but does not replicate the log or campaign.
 //!
-//! Every change goes through a joint configuration, even one that a single step could make: an
-//! entry that enters it, under which a decision takes a majority of the old voters and one of the
-//! new, and an entry that leaves it. One path is easier to trust than two. A change takes effect
-//! where it is *committed*, never where it is merely appended. Source: Ongaro's thesis, 4.3; etcd's
-//! joint consensus (`ConfChangeV2`).
+//! Every change uses a joint configuration, even if a single step would do, because one code path
+//! is easier to trust than two. One entry enters the joint configuration and a second leaves it. In
+//! between, a decision needs a majority of both the old and the new voters. A change takes effect
+//! when it is *committed*, not when it is appended. Sources: Ongaro's thesis, 4.3; etcd's joint
+//! consensus (`ConfChangeV2`).
 //!
-//! Left out: witnesses, priorities, and hosts that nobody knew when the cluster began.
+//! Not supported: witnesses, priorities, and hosts that were unknown when the cluster was created.
 
 use std::fmt;
 
@@ -21,39 +21,39 @@ use raft::eraftpb::{
 
 use crate::chain::seal;
 
-/// Who is to belong to a group.
+/// The requested membership of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Target {
     /// The voters; at least one.
     pub voters: Vec<u64>,
-    /// The learners; none of them a voter.
+    /// The learners; disjoint from the voters.
     pub learners: Vec<u64>,
-    /// Whether a new voter must have most of the log before it counts: it is a learner first.
+    /// Whether a new voter first joins as a learner until it has most of the log.
     pub catch_up: bool,
-    /// The index since which the members are what the change was made from; it is not begun if they
-    /// have changed since. `None`: whatever they are.
+    /// The [`Membership::index`] that the change is based on. The change is rejected if the
+    /// membership has changed since that index. `None` makes the change unconditional.
     pub since: Option<u64>,
 }
 
-/// Why a change was not begun, or not gone through with.
+/// The reason why a membership change was rejected or abandoned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Another change is under way.
+    /// Another membership change is in progress.
     Pending,
-    /// Nobody would vote.
+    /// The target has no voters.
     NoVoter,
-    /// Somebody is named twice.
+    /// The target lists a member twice.
     Twice,
-    /// Somebody is named whom this host does not know.
+    /// The target lists an unknown host.
     Stranger,
     /// A new voter did not catch up in time; it stays a learner.
     Behind,
-    /// The members are others than those from which the change was made.
+    /// The membership has changed since [`Target::since`].
     Moved,
 }
 
 impl Refusal {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Refusal; 6] = [
         Refusal::Pending,
         Refusal::NoVoter,
@@ -63,7 +63,7 @@ impl Refusal {
         Refusal::Moved,
     ];
 
-    /// What to tell people.
+    /// Returns the message for users. These strings affect the digest of a run.
     pub fn text(self) -> &'static str {
         match self {
             Refusal::Pending => "another change of members is under way",
@@ -82,26 +82,27 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// What became of a change.
+/// The outcome of a membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Changed {
-    /// The group is as was asked, since the entry at this index; 0: it always was.
+    /// The group has the requested membership.
     Done {
-        /// The index.
+        /// The index of the entry that established the membership; 0 if it is the initial
+        /// membership.
         index: u64,
     },
-    /// It is not, and will not be by this request.
+    /// The request failed and will not take effect later.
     Refused(Refusal),
 }
 
-/// Who belongs to a group, by one node's knowledge. All lists are in order.
+/// One node's view of a group's membership. All lists are sorted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// The index of the entry or snapshot that made it so; 0 at the beginning.
+    /// The index of the entry or snapshot that established this membership; 0 for the initial one.
     pub index: u64,
-    /// The voters; in a joint configuration the new ones.
+    /// The voters. In a joint configuration, these are the new voters.
     pub voters: Vec<u64>,
-    /// In a joint configuration the old voters, else none.
+    /// The old voters in a joint configuration; otherwise empty.
     pub outgoing: Vec<u64>,
     /// The learners, and voters that will be learners once the joint configuration is left.
     pub learners: Vec<u64>,
@@ -113,7 +114,7 @@ fn sorted(ids: impl IntoIterator<Item = u64>) -> Vec<u64> {
     ids
 }
 
-/// A set of ids as bits, id 1 the lowest, for facts; ids above 64 are left out.
+/// Returns `ids` as a bitmask for events, with id 1 in the lowest bit. Ids above 64 are omitted.
 pub(crate) fn bits(ids: &[u64]) -> u64 {
     ids.iter().filter(|id| (1..=64).contains(*id)).fold(0, |set, id| set | 1 << (id - 1))
 }
@@ -129,29 +130,29 @@ impl Membership {
         }
     }
 
-    /// Whether two majorities are needed.
+    /// Whether this is a joint configuration, in which decisions need two majorities.
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Whether it takes part in elections and commits.
+    /// Whether node `id` takes part in elections and commits.
     pub fn votes(&self, id: u64) -> bool {
         self.voters.contains(&id) || self.outgoing.contains(&id)
     }
 
-    /// Whether it is to hold the log.
+    /// Whether node `id` is a voter or a learner, and so replicates the log.
     pub fn belongs(&self, id: u64) -> bool {
         self.votes(id) || self.learners.contains(&id)
     }
 
-    /// Whether it is what was asked for.
+    /// Whether this membership equals `target` and is not joint.
     pub(crate) fn is(&self, target: &Target) -> bool {
         let same = self.voters == target.voters && self.learners == target.learners;
         same && !self.is_joint()
     }
 
-    /// The target by way of which a new voter becomes a learner first; `None` if there is no new
-    /// one.
+    /// Returns the intermediate target in which new voters are learners. Returns `None` if there
+    /// are no new voters or `catch_up` is off.
     pub(crate) fn learning(&self, target: &Target) -> Option<Target> {
         let new: Vec<u64> =
             target.voters.iter().copied().filter(|v| !self.voters.contains(v)).collect();
@@ -167,7 +168,7 @@ impl Membership {
 }
 
 impl Target {
-    /// The same with its lists in order, if it makes sense among those hosts.
+    /// Validates the target against the known hosts and sorts its lists.
     pub(crate) fn checked(self, known: impl Fn(u64) -> bool) -> Result<Target, Refusal> {
         let voters = sorted(self.voters);
         let learners = sorted(self.learners);
@@ -185,7 +186,7 @@ impl Target {
     }
 }
 
-/// The steps from a configuration that is not joint to a target.
+/// Returns the single changes that turn a non-joint configuration into `target`.
 fn steps(now: &Membership, target: &Target) -> Vec<ConfChangeSingle> {
     let one = |kind, id: u64| {
         let mut step = ConfChangeSingle::default();
@@ -205,12 +206,12 @@ fn steps(now: &Membership, target: &Target) -> Vec<ConfChangeSingle> {
     adds.chain(teaches).chain(removes).collect()
 }
 
-/// The entry that enters the joint configuration on the way to a target.
+/// Returns the entry that enters the joint configuration leading to `target`.
 pub(crate) fn enter(now: &Membership, target: &Target) -> Entry {
     let mut change = ConfChangeV2::default();
     change.set_transition(ConfChangeTransition::Explicit);
     change.set_changes(steps(now, target).into());
-    let data: Bytes = change.write_to_bytes().expect("a small message can be written").into();
+    let data: Bytes = change.write_to_bytes().expect("encoding a small message cannot fail").into();
     let mut entry = leave();
     entry.context = seal(&[], crc32fast::hash(&data));
     entry.data = data;
@@ -224,12 +225,12 @@ pub(crate) fn leave() -> Entry {
     entry
 }
 
-/// Whether the entry changes who belongs to the group.
+/// Whether the entry is a membership change.
 pub(crate) fn is_change(entry: &Entry) -> bool {
     entry.get_entry_type() != EntryType::EntryNormal
 }
 
-/// The change that an entry asks for; `None` if it is none.
+/// Decodes the membership change in `entry`; `None` if it holds no valid change.
 pub(crate) fn read(entry: &Entry) -> Option<ConfChangeV2> {
     if entry.get_entry_type() != EntryType::EntryConfChangeV2 {
         return None;
@@ -237,7 +238,7 @@ pub(crate) fn read(entry: &Entry) -> Option<ConfChangeV2> {
     let mut change = ConfChangeV2::default();
     change.merge_from_bytes(&entry.data).ok()?;
     let explicit = change.get_transition() == ConfChangeTransition::Explicit;
-    // Nobody proposes anything else, and nothing else is understood.
+    // Only explicit "enter" and empty "leave" changes are ever proposed, so reject all others.
     (explicit != change.changes.is_empty()).then_some(change)
 }
 
@@ -268,7 +269,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the group is and is to be, entering and leaving makes it so.
+        /// Entering and then leaving the joint configuration reaches any target from any
+        /// membership.
         #[test]
         fn every_target_is_reached(from in any::<(u8, u8)>(), to in any::<(u8, u8)>()) {
             let known = |id| id <= 7;
@@ -288,7 +290,7 @@ mod tests {
         }
 
         #[test]
-        fn garbage_is_no_change(data in prop::collection::vec(any::<u8>(), 0..60)) {
+        fn decoding_garbage_does_not_panic(data in prop::collection::vec(any::<u8>(), 0..60)) {
             let mut entry = leave();
             entry.data = data.into();
             let _ = read(&entry);
@@ -296,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_targets_are_rejected() {
         let target = |voters: &[u64], learners: &[u64]| {
             let voters = voters.to_vec();
             let learners = learners.to_vec();
@@ -310,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_voter_is_a_learner_first_if_it_is_to_catch_up() {
+    fn new_voter_starts_as_learner_with_catch_up() {
         let now = Membership { voters: vec![1, 2], learners: vec![5], ..Membership::default() };
         let wanted = |voters: &[u64], catch_up| {
             let voters = voters.to_vec();
@@ -323,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_are_bits() {
+    fn ids_convert_to_bitmask() {
         assert_eq!(bits(&[1, 3, 64, 65, 0]), 1 | 4 | 1 << 63);
     }
 }

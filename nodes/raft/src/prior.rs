@@ -1,10 +1,12 @@
-//! A log from before. Whoever studies elections, recovery or catching up needs nodes that begin with
-//! logs of a chosen length; this writes one in the driver's own format, through its own encoder, as
-//! if the node had run before, so that [`crate::start`] finds it as it finds any other.
+//! Pre-populates a node's log. Studies of elections, recovery or catch-up need nodes that start
+//! with a log of a chosen length. This module writes one with the driver's own encoder, so
+//! [`crate::start`] recovers it as if the node had run before.
 //!
-//! Entries are empty ones, as a new leader proposes, all of one term, and nothing of them is known to
-//! be committed: what a power loss can leave of a node that followed. A disk that holds a log already
-//! is left alone. Left out: entries with bodies, several terms, snapshots.
+//! The entries are empty, like a new leader's no-op. They all have the same term, and none is known
+//! to be committed: a state that a power loss can leave on a follower. An existing log is not
+//! modified.
+//!
+//! Not supported: entries with bodies, multiple terms, snapshots.
 
 use std::io;
 
@@ -19,12 +21,14 @@ use crate::wal::layout::{Job, Sync};
 use crate::wal::recover::recover;
 use crate::wal::{BEGUN, WAL};
 
-/// The term of every entry, and the term that the node remembers.
+/// The term of every entry and of the hard state.
 const TERM: u64 = 1;
 
-/// Writes a durable log of so many entries for the group; false if the disk holds a log already.
-/// Call it before [`crate::start`], with the same host, settings and members. An error is one of the
-/// disk, or of settings that `start` would refuse too.
+/// Writes a durable log of `entries` entries for `group`. Returns `false` if the disk already has a
+/// log.
+///
+/// Call this before [`crate::start`], with the same host, settings and members. Fails on a disk
+/// error, or on settings that `start` would also reject.
 pub async fn write(
     host: &Host,
     config: &Config,
@@ -44,7 +48,7 @@ pub async fn write(
     let empty = recover(&disk, limit, &[group], &fresh, (salt, owner), Plants::default()).await?;
     let mut layout = empty.layout;
     let mut logs = empty.logs;
-    let log = logs.get_mut(&group).expect("the group was asked for");
+    let log = logs.get_mut(&group).expect("the group was passed to recover");
     for index in 1..=entries {
         let entry = Entry { index, term: TERM, ..Entry::default() };
         let chain = log.append(entry.clone());
@@ -62,7 +66,7 @@ pub async fn write(
                 begun = Some((file, segment));
             }
             Job::Append { data, .. } => {
-                let (file, _) = begun.as_ref().expect("a segment is begun before it is written");
+                let (file, _) = begun.as_ref().expect("a segment is created before it is written");
                 file.append(WAL, data).await?;
             }
             Job::Remove { .. } => {}
@@ -72,7 +76,7 @@ pub async fn write(
     Ok(true)
 }
 
-/// Makes a segment durable and gives it its name.
+/// Fsyncs the new segment and renames it to its final name.
 async fn finish(disk: &Disk, begun: Option<(File, u64)>) -> io::Result<()> {
     let Some((file, segment)) = begun else { return Ok(()) };
     file.sync(WAL).await?;
@@ -92,7 +96,7 @@ mod tests {
         Members { me: 1, all: vec![Member::new(1, "n1:7000", "n1:8000")] }
     }
 
-    /// With segments so small that a thousand entries take several.
+    /// A config with segments so small that 1,000 entries span several.
     fn config() -> Config {
         let mut config = Config::default();
         config.set("wal_segment", "4KiB").unwrap();
@@ -101,11 +105,13 @@ mod tests {
 
     fn written(machine: &TestMachine, entries: u64) -> bool {
         let host = machine.host();
-        at_once(write(&host, &config(), &members(), 1, entries)).expect("through").unwrap()
+        at_once(write(&host, &config(), &members(), 1, entries))
+            .expect("completes without blocking")
+            .unwrap()
     }
 
     #[test]
-    fn what_was_written_is_found_after_a_power_loss_and_written_once() {
+    fn log_survives_power_loss_and_is_not_overwritten() {
         for entries in [0, 1, 7, 1000] {
             let machine = TestMachine::new();
             assert!(written(&machine, entries));
@@ -119,7 +125,7 @@ mod tests {
             let disk = host.disk();
             let limit = config.wal_segment.0;
             let found = recover(&disk, limit, &[1], &fresh, (9, owner), Plants::default());
-            let found = at_once(found).expect("through").unwrap();
+            let found = at_once(found).expect("completes without blocking").unwrap();
             let log = &found.logs[&1];
             assert_eq!((log.last(), log.hard().term, log.hard().commit), (entries, TERM, 0));
             assert!(found.cut.is_none());

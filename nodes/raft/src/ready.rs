@@ -1,9 +1,10 @@
-//! What Raft wants done: the asynchronous path of a Ready. Its entries and hard state go to the WAL
-//! under the Ready's number, messages that promise something wait there until that is durable,
-//! committed entries go to the state machine. A Ready without anything to write waits only for
-//! writes before it.
+//! Asynchronous processing of Raft's `Ready`. Its entries and hard state are written to the WAL
+//! under the `Ready`'s number. Messages that depend on them, such as votes and acknowledgements,
+//! are held until the write is durable. Committed entries go to the state machine. A `Ready` with
+//! nothing to write waits only for earlier writes.
 //!
-//! A commit index alone is not written: Raft may forget it, and the next batch carries it.
+//! A change of only the commit index is not written. Raft does not need it to be durable, and the
+//! next batch includes it.
 
 use raft::Ready;
 use raft::eraftpb::{Message, MessageType};
@@ -17,7 +18,7 @@ use crate::snapshot::take::{TakeJob, Taken};
 use crate::wal::layout::{Change, Sync};
 
 impl Driver {
-    /// Carries out Readies of one group until there is none.
+    /// Processes the `Ready`s of one group until none is left.
     pub(crate) fn ready(&mut self, at: usize) {
         while self.groups[at].raw.has_ready() {
             let mut ready = self.groups[at].raw.ready();
@@ -54,7 +55,7 @@ impl Driver {
         }
     }
 
-    /// Takes a snapshot out of turn, unless one is being taken.
+    /// Requests an unscheduled snapshot, unless one is in progress.
     fn take_snapshot(&mut self, at: usize) {
         let group = self.groups[at].id;
         if self.replicas[&group].lock().begin_snapshot() {
@@ -62,7 +63,8 @@ impl Driver {
         }
     }
 
-    /// A peer's snapshot takes the place of the log. Its file is durable already.
+    /// Replaces the log with the peer's snapshot in `ready`, if any. The snapshot file is already
+    /// durable.
     fn install(&mut self, at: usize, ready: &Ready) -> Option<Mark> {
         if ready.snapshot().is_empty() {
             return None;
@@ -75,22 +77,23 @@ impl Driver {
         group.raw.mut_store().install(mark, conf);
         group.follow(&self.host, membership);
         group.installing = true;
-        // CockroachDB and TiKV write state, hard state and log of a snapshot as one batch for this
-        // reason: what is removed first is missed by whoever boots on the rest.
+        // If the old log is removed first, a restart finds it missing. This is why CockroachDB and
+        // TiKV write a snapshot's state, hard state and log in one batch.
         if self.plants.snapshot_installed_before_durable {
             group.raw.mut_store().mark_durable(mark);
             self.forget(at);
         }
         let group = &mut self.groups[at];
-        // Whoever proposed an entry that the snapshot covers cannot learn what became of it, and what
-        // lies behind it is gone here; being dropped answers that.
+        // The outcome of proposals covered by the snapshot is unknown, and later entries are gone
+        // from this log. Dropping the waiters reports the outcome as unknown.
         group.drop_waiters();
         self.apply_jobs.push(ApplyJob::Install { group: group.id, mark });
         self.shared.set_members(at, &group.membership);
         Some(mark)
     }
 
-    /// Puts entries and hard state into log and WAL. False if there was nothing to write.
+    /// Appends entries and hard state to the log and the WAL. Returns `false` if there was nothing
+    /// to write.
     fn write(&mut self, at: usize, ready: &mut Ready, installed: Option<Mark>) -> bool {
         let entries = ready.take_entries();
         let group = &mut self.groups[at];
@@ -162,7 +165,7 @@ impl Driver {
         }
     }
 
-    /// Writes a commit index that no batch has carried yet; for the end of the node.
+    /// Writes the commit index if no batch has included it yet. Called at shutdown.
     pub(crate) fn write_commit(&mut self, at: usize) {
         if self.groups[at].commit_unwritten {
             self.write_hard(at);
@@ -179,7 +182,7 @@ impl Driver {
             entries = group.ahead(entries);
         }
         let committed = group.raw.raft.raft_log.committed;
-        // Not `>`: that a commit index never falls is a promise for checks to see broken.
+        // Uses `!=` rather than `>` so that checks can detect a commit index that decreases.
         if committed != group.committed {
             group.committed = committed;
             if let Some(Mark { index, term, chain }) = group.raw.store().mark(committed) {
@@ -187,7 +190,7 @@ impl Driver {
             }
         }
         let Some(last) = entries.last() else { return };
-        let mark = group.raw.store().mark(last.index).expect("committed entries are held");
+        let mark = group.raw.store().mark(last.index).expect("committed entries are in the log");
         let waiters = group.waiters_to(mark.index);
         let conf = group.committed_changes(&self.host, &entries);
         if conf.is_some() {
@@ -196,9 +199,9 @@ impl Driver {
         self.apply_jobs.push(ApplyJob::Entries { group: group.id, entries, mark, conf, waiters });
     }
 
-    /// Messages that go before the disk has what was written before them: requests for votes, where their
-    /// answers are held until then, answers to heartbeats of a term that is durable, and what planted defects
-    /// let go. The others come back.
+    /// Sends the messages that need not wait for preceding writes to be durable, and returns the
+    /// rest. These are vote requests (if their responses are held until then), heartbeat responses
+    /// in a durable term, and messages released by injected bugs.
     fn early(&mut self, at: usize, number: u64, messages: Vec<Message>) -> Vec<Message> {
         let plants = self.plants;
         let patience = self.config.disk_patience();
@@ -212,7 +215,7 @@ impl Driver {
         }
         let goes = |m: &Message| match m.get_msg_type() {
             MessageType::MsgRequestVoteResponse => plants.vote_before_fsync,
-            // A request says that its sender has voted for itself.
+            // A vote request implies that the sender has voted for itself.
             MessageType::MsgRequestVote => asks || plants.request_before_fsync,
             MessageType::MsgAppendResponse => plants.ack_before_fsync,
             MessageType::MsgHeartbeatResponse => answers,
@@ -224,7 +227,8 @@ impl Driver {
         later
     }
 
-    /// The greatest promise among these messages, with the place in the WAL that it rests on.
+    /// Returns the highest append acknowledgement in `messages`, with the WAL position that it
+    /// depends on.
     fn greatest_ack(&self, at: usize, messages: &[Message]) -> Option<Ack> {
         let store = self.groups[at].raw.store();
         let promises = messages.iter().filter(|m| {
@@ -242,7 +246,7 @@ impl Driver {
             let wal_segment = place.segment;
             let wal_end = place.end;
             let group = &mut self.groups[at];
-            // A promise repeated word for word promises nothing new.
+            // Emit no event for an exact repeat of the previous acknowledgement.
             if std::mem::replace(&mut group.promised, (term, index, to)) != (term, index, to) {
                 let group = group.id;
                 let event = RaftEvent::AppendAcked { group, term, index, to, wal_segment, wal_end };
@@ -254,16 +258,16 @@ impl Driver {
         }
     }
 
-    /// Everything up to batch `seq` is durable.
+    /// Records that all batches up to `seq` are durable.
     pub(crate) fn persisted(&mut self, seq: u64) {
         self.layout.persisted(seq);
         self.written(seq);
     }
 
-    /// Everything up to batch `seq` counts as held.
+    /// Completes the work that was waiting for batches up to `seq`, which now count as stored.
     pub(crate) fn written(&mut self, seq: u64) {
         while self.outstanding.front().is_some_and(|o| o.seq <= seq) {
-            let done = self.outstanding.pop_front().expect("looked at above");
+            let done = self.outstanding.pop_front().expect("checked above");
             self.groups[done.group].outstanding -= 1;
             self.complete(done.group, done.completes);
             self.touch(done.group);
@@ -286,21 +290,25 @@ impl Driver {
         self.groups[at].leads_alone(&self.host);
     }
 
-    /// The log begins anew behind a peer's snapshot. Raft takes it for applied at once: the apply
-    /// task keeps the order, and Raft itself looks at the applied index only for changes of
-    /// membership.
+    /// Finishes installing a peer's snapshot, after which the log restarts. Raft treats the
+    /// snapshot as applied immediately. This is safe because the apply task preserves order, and
+    /// Raft uses the applied index only for membership changes.
     fn installed(&mut self, at: usize, mark: Mark) {
         let group = &mut self.groups[at];
         group.raw.mut_store().mark_durable(mark);
-        // Another may have come meanwhile; then it goes on.
+        // If another snapshot has arrived in the meantime, installation continues.
         group.installing = group.raw.store().snapshot_mark() != mark;
         group.advance_applied(mark.index);
         self.forget(at);
     }
 
-    /// An own snapshot lies under its name; the log must learn of it before anything is removed.
+    /// Handles a local snapshot whose file is complete. It must be recorded in the WAL before
+    /// anything is removed.
     pub(crate) fn snapshot_taken(&mut self, taken: Taken) {
-        let at = self.groups.binary_search_by_key(&taken.group, |g| g.id).expect("an own group");
+        let at = self
+            .groups
+            .binary_search_by_key(&taken.group, |g| g.id)
+            .expect("the group is hosted on this node");
         let store = self.groups[at].raw.store();
         if taken.mark.index <= store.snapshot_mark().index {
             self.replicas[&taken.group].lock().snapshotting = false;
@@ -320,7 +328,8 @@ impl Driver {
         let Taken { group, mark, conf, bytes, started, serialized } = taken;
         self.replicas[&group].lock().snapshotting = false;
         let own = &mut self.groups[at];
-        // The machine was there when it was serialised; Raft must not look behind it any more.
+        // The state machine had reached this index when it was serialised. Raft must no longer read
+        // earlier entries.
         own.applied = own.applied.max(mark.index);
         own.advance_applied(mark.index);
         let store = own.raw.mut_store();
@@ -336,8 +345,8 @@ impl Driver {
         self.forget(at);
     }
 
-    /// Removes what the group's newest durable snapshot made superfluous. The apply task may still
-    /// have to read an older one that it is to install.
+    /// Removes the segments and snapshots that the group's newest durable snapshot supersedes.
+    /// Keeps older snapshots that the apply task may still have to install.
     fn forget(&mut self, at: usize) {
         let group = &self.groups[at];
         let id = group.id;
@@ -346,8 +355,8 @@ impl Driver {
         let groups = &self.groups;
         let plants = self.plants;
         let durable = |id: u32| match groups.binary_search_by_key(&id, |g| g.id) {
-            // What is applied is in memory only, and a boot begins at the snapshot. The `raft`
-            // crate's own example compacts so, for it keeps nothing on disk.
+            // Applied state is only in memory, and a restart begins at the snapshot. The `raft`
+            // crate's example compacts to the applied index because it stores nothing on disk.
             Ok(at) if plants.log_compacted_to_applied => groups[at].applied,
             Ok(at) => groups[at].raw.store().durable_mark().index,
             Err(_) => 0,

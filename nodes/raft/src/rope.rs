@@ -1,6 +1,6 @@
-//! Reading a rope from front to back. Taking a slice shares the bytes where they lie in one part
-//! and copies them only where they span two; every length is checked against what is left before
-//! anything is made of it, so a hostile length can neither panic nor allocate.
+//! Sequential reading of a rope (`Chunks`). A slice is shared if it lies within one part and copied
+//! only if it spans parts. Every length is checked against the remaining bytes before use, so a
+//! malicious length cannot cause a panic or an allocation.
 
 use bytes::Bytes;
 use host::Chunks;
@@ -16,7 +16,7 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Reads from the beginning.
+    /// Creates a reader at the start of `rope`.
     #[inline]
     pub fn new(rope: &'a Chunks) -> Reader<'a> {
         Reader { rope, part: 0, at: 0, left: rope.len(), read: 0 }
@@ -32,7 +32,7 @@ impl<'a> Reader<'a> {
         self.read
     }
 
-    /// The next `n` bytes; `None` if there are fewer, and then nothing is read.
+    /// Reads the next `n` bytes. Returns `None` and consumes nothing if fewer remain.
     pub fn take(&mut self, n: u64) -> Option<Bytes> {
         if n > self.left {
             return None;
@@ -51,12 +51,12 @@ impl<'a> Reader<'a> {
         Some(flat.into())
     }
 
-    /// As `take`, and nothing is ever copied.
+    /// Like `take`, but returns a rope and never copies.
     pub fn rope(&mut self, n: u64) -> Option<Chunks> {
         let end = self.left.checked_sub(n)?;
         let mut out = Chunks::new();
         while self.left > end {
-            let part = self.rope.part(self.part).expect("as many bytes are left");
+            let part = self.rope.part(self.part).expect("the remaining length was checked");
             let step = (self.left - end).min((part.len() - self.at) as u64) as usize;
             out.push(part.slice(self.at..self.at + step));
             self.advance(part, step);
@@ -64,7 +64,7 @@ impl<'a> Reader<'a> {
         Some(out)
     }
 
-    /// As `take`, for a few bytes that are not kept.
+    /// Like `take`, but copies `N` bytes into an array. For short, temporary values.
     #[inline]
     pub fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let mut out = [0; N];
@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
     #[inline]
     fn copy_to(&mut self, mut out: &mut [u8]) {
         while !out.is_empty() {
-            let part = self.rope.part(self.part).expect("as many bytes are left");
+            let part = self.rope.part(self.part).expect("the remaining length was checked");
             let step = out.len().min(part.len() - self.at);
             let (now, later) = out.split_at_mut(step);
             now.copy_from_slice(&part[self.at..self.at + step]);
@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Little-endian numbers out of a slice, front to back.
+/// Reads little-endian integers sequentially from a slice.
 pub struct Numbers<'a>(pub &'a [u8]);
 
 impl<'a> Numbers<'a> {
@@ -117,13 +117,13 @@ impl<'a> Numbers<'a> {
         self.bytes(1).map(|b| b[0])
     }
 
-    /// The next four bytes.
+    /// Reads the next four bytes as a `u32`.
     #[inline]
     pub fn u32(&mut self) -> Option<u32> {
         self.bytes(4).map(|b| u32::from_le_bytes([b[0], b[1], b[2], b[3]]))
     }
 
-    /// The next eight bytes.
+    /// Reads the next eight bytes as a `u64`.
     #[inline]
     pub fn u64(&mut self) -> Option<u64> {
         let b = self.bytes(8)?;

@@ -1,4 +1,4 @@
-//! The file of a snapshot: a header of 64 bytes, the membership, the state machine's image.
+//! The snapshot file format: a 64-byte header, the membership, then the state machine's image.
 //!
 //! ```text
 //!  0 crc32 of bytes 4.. of the header and of the membership   16 group
@@ -7,11 +7,11 @@
 //! 12 crc32 of the image                                       48 image length   56 since
 //! ```
 //!
-//! `since` is 0 if the image is the whole state; else it holds what changed since the snapshot at that
-//! index. A file may be several of these, one behind the other, each resting on the one before it.
+//! `since` is 0 if the image is the full state. Otherwise the image is a delta against the snapshot
+//! at that index. A file may contain several such sections, each based on the previous one.
 //!
-//! The image's crc is combined from the crcs of its parts, so an image of megabytes that the log
-//! has summed already is not read again when it is written. Reading one back verifies all of it.
+//! The image's CRC is combined from the CRCs of its parts, so writing a large image does not reread
+//! data that the log has already checksummed. Loading verifies the entire image.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use host::Chunks;
@@ -23,10 +23,10 @@ use crate::rope::{Numbers, Reader};
 use crate::wal::codec::{MAX_CONTEXT, decode_conf, encode_conf};
 
 pub(crate) const HEADER: usize = 64;
-/// No snapshot is longer; a longer one is not even begun to be received.
+/// The maximum snapshot size in bytes. A larger transfer is rejected before it starts.
 pub(crate) const MAX_LEN: u64 = 64 << 30;
 const MAGIC: u32 = u32::from_le_bytes(*b"wtks");
-/// The format of the file, whatever the state machine's image is like.
+/// The version of the file format, independent of the format of the state machine's image.
 const FORMAT: u32 = 0;
 
 /// A state machine's data as one rope, with its crc32.
@@ -37,36 +37,36 @@ pub struct Image {
 }
 
 impl Image {
-    /// Nothing yet.
+    /// Creates an empty image.
     pub fn new() -> Image {
         Image::default()
     }
 
-    /// Adds bytes of which nobody knows the crc32.
+    /// Appends `part` and computes its CRC-32.
     pub fn push(&mut self, part: Bytes) {
         self.crc.update(&part);
         self.data.push(part);
     }
 
-    /// Adds bytes whose crc32 is known; they are not read.
+    /// Appends `part`, whose CRC-32 is `crc`, without reading it.
     pub fn push_summed(&mut self, part: Bytes, crc: u32) {
         let part_crc = crc32fast::Hasher::new_with_initial_len(crc, part.len() as u64);
         self.crc.combine(&part_crc);
         self.data.push(part);
     }
 
-    /// The rope.
+    /// The contents of the image.
     pub fn data(&self) -> &Chunks {
         &self.data
     }
 }
 
-/// Where a finished snapshot lies.
+/// Returns the path of a completed snapshot.
 pub(crate) fn path(group: u32, index: u64) -> String {
     format!("snap/{group}-{index:016}")
 }
 
-/// The file's bytes.
+/// Encodes a snapshot file.
 pub(crate) fn encode(
     group: u32,
     mark: Mark,
@@ -95,10 +95,10 @@ pub(crate) fn encode(
     rope
 }
 
-/// What a file, or a part of one, holds.
+/// One decoded section of a snapshot file: a full snapshot or a delta.
 #[derive(Debug)]
 pub(crate) struct Read {
-    /// The index of the snapshot that it rests on, or 0.
+    /// The index of the base snapshot, or 0 for a full snapshot.
     pub(crate) since: u64,
     pub(crate) group: u32,
     pub(crate) mark: Mark,
@@ -106,7 +106,7 @@ pub(crate) struct Read {
     pub(crate) data: Chunks,
 }
 
-/// The fixed part in front, of which only the shape is known yet.
+/// The fixed-size header of a section, parsed but not yet verified.
 struct Head {
     crc: u32,
     members: u32,
@@ -134,29 +134,29 @@ impl Head {
             let head = Head { crc, members, image_crc, group, format, mark, image_len, since };
             Some((magic, head))
         };
-        let (magic, head) = numbers().ok_or("its header is cut short")?;
+        let (magic, head) = numbers().ok_or("the header is truncated")?;
         let plausible = magic == MAGIC && (1..=MAX_CONTEXT).contains(&(head.members as usize));
-        if plausible { Ok(head) } else { Err("it is no snapshot") }
+        if plausible { Ok(head) } else { Err("not a snapshot file") }
     }
 
-    /// The membership behind the header, once both agree with the checksum.
+    /// Verifies the checksum of the header and membership, and returns the decoded membership.
     fn verify(&self, header: &[u8], members: &[u8]) -> Result<ConfState, &'static str> {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&header[4..]);
         hasher.update(members);
         if hasher.finalize() != self.crc {
-            return Err("its header's checksum is wrong");
+            return Err("header checksum mismatch");
         }
         decode_conf(members).filter(|_| self.format == FORMAT).ok_or(FOREIGN)
     }
 }
 
-/// On which snapshot the one with this header rests; 0: on none.
+/// Returns the index of the base snapshot named in `header`, or 0 for a full snapshot.
 pub(crate) fn since(header: &[u8]) -> Result<u64, &'static str> {
     Head::read(header).map(|head| head.since)
 }
 
-/// Takes a file apart and verifies it. There is at least one part.
+/// Decodes and verifies a file. Returns at least one section.
 pub(crate) fn decode(rope: &Chunks) -> Result<Vec<Read>, &'static str> {
     let mut all = Vec::<Read>::new();
     let mut at = 0;
@@ -164,7 +164,7 @@ pub(crate) fn decode(rope: &Chunks) -> Result<Vec<Read>, &'static str> {
         let (read, len) = section(&rope.slice(at, rope.len() - at))?;
         let rests = |last: &Read| (read.group, read.since) == (last.group, last.mark.index);
         if !all.last().is_none_or(rests) {
-            return Err("its parts do not rest on one another");
+            return Err("a section is not based on the previous one");
         }
         all.push(read);
         at += len;
@@ -172,44 +172,44 @@ pub(crate) fn decode(rope: &Chunks) -> Result<Vec<Read>, &'static str> {
     Ok(all)
 }
 
-/// The part in front, and how long it is.
+/// Decodes the first section of `rope` and returns it with its length.
 fn section(rope: &Chunks) -> Result<(Read, u64), &'static str> {
     let mut reader = Reader::new(rope);
-    let header = reader.take(HEADER as u64).ok_or("its header is cut short")?;
+    let header = reader.take(HEADER as u64).ok_or("the header is truncated")?;
     let head = Head::read(&header)?;
-    let members = reader.take(u64::from(head.members)).ok_or("its membership is cut short")?;
+    let members = reader.take(u64::from(head.members)).ok_or("the membership is truncated")?;
     let conf = head.verify(&header, &members)?;
     let front = reader.position();
     let len = head.image_len;
     if len > reader.left() {
-        return Err("its length is wrong");
+        return Err("the image length exceeds the file size");
     }
     let data = rope.slice(front, len);
     let mut hasher = crc32fast::Hasher::new();
     data.parts().for_each(|part| host::crc::add(&mut hasher, part));
     if hasher.finalize() != head.image_crc {
-        return Err("its image's checksum is wrong");
+        return Err("image checksum mismatch");
     }
     let Head { group, mark, since, .. } = head;
     Ok((Read { group, mark, conf, data, since }, front + len))
 }
 
-/// Verifies a file while it arrives, without holding it: it must be what was announced before it
-/// may bear a snapshot's name, for the log then relies on it instead of its entries.
+/// Verifies an incoming snapshot file without buffering it. The file must match its announcement
+/// before it gets its final name, because the snapshot then replaces log entries.
 pub(crate) struct Arriving<'a> {
     pub(crate) group: u32,
     pub(crate) mark: Mark,
     pub(crate) conf: &'a ConfState,
     /// The length of the whole file.
     pub(crate) len: u64,
-    /// Where the part that arrives begins, and on which snapshot it has to rest.
+    /// The offset of the current section, and the index of the snapshot that it must be based on.
     begin: u64,
     before: u64,
-    /// Its header and membership, as far as they are here.
+    /// The current section's header and membership, as received so far.
     front: Vec<u8>,
     head: Option<Head>,
     image: crc32fast::Hasher,
-    /// Bytes of its image that are to come.
+    /// The number of image bytes still to come in the current section.
     left: u64,
 }
 
@@ -220,7 +220,7 @@ impl<'a> Arriving<'a> {
         Arriving { group, mark, conf, len, begin: 0, before: 0, front, head: None, image, left: 0 }
     }
 
-    /// The next bytes; an error as soon as they cannot belong to the file that was announced.
+    /// Verifies the next bytes. Fails as soon as they cannot belong to the announced file.
     pub(crate) fn push(&mut self, piece: &Chunks) -> Result<(), &'static str> {
         piece.parts().try_for_each(|part| self.part(part))
     }
@@ -254,39 +254,40 @@ impl<'a> Arriving<'a> {
         Ok(())
     }
 
-    /// Whether the part with this front belongs here; yields the length of its image.
+    /// Checks the current section's header and membership against the announcement. Returns the
+    /// image length.
     fn agrees(&self, head: &Head) -> Result<u64, &'static str> {
         let (header, members) = self.front.split_at(HEADER);
         let conf = head.verify(header, members)?;
         let front = self.begin + self.front.len() as u64;
         let end = head.image_len.checked_add(front);
         if end.is_none_or(|end| end > self.len) {
-            return Err("its length is not the one that was announced");
+            return Err("the length does not match the announcement");
         }
         let fits = match end == Some(self.len) {
             true => head.mark == self.mark && conf == *self.conf,
             false => head.mark.index < self.mark.index,
         };
         if !fits || (head.group, head.since) != (self.group, self.before) {
-            return Err("it is not the snapshot that was announced");
+            return Err("the snapshot does not match the announcement");
         }
         Ok(head.image_len)
     }
 
-    /// All of a part is here.
+    /// Verifies the image checksum of a fully received section and moves on to the next.
     fn ends(&mut self) -> Result<(), &'static str> {
-        let head = self.head.take().expect("its front is here");
+        let head = self.head.take().expect("the header was received");
         self.begin += self.front.len() as u64 + head.image_len;
         self.before = head.mark.index;
         self.front.clear();
         let fits = std::mem::take(&mut self.image).finalize() == head.image_crc;
-        if fits { Ok(()) } else { Err("its image's checksum is wrong") }
+        if fits { Ok(()) } else { Err("image checksum mismatch") }
     }
 
-    /// All announced bytes were pushed: whether they are the snapshot.
+    /// Checks that the snapshot is complete, after all announced bytes were pushed.
     pub(crate) fn finish(self) -> Result<(), &'static str> {
         let whole = self.begin == self.len && self.before == self.mark.index;
-        if whole { Ok(()) } else { Err("it is cut short") }
+        if whole { Ok(()) } else { Err("the snapshot is truncated") }
     }
 }
 
@@ -305,7 +306,7 @@ mod tests {
         (encode(3, Mark { index: 9, term: 2, chain: 4 }, &conf, (0, &image)), image.data)
     }
 
-    /// A whole state and two changes, which come to that of `sample`.
+    /// A full snapshot and two deltas, ending in the snapshot of `sample`.
     fn chain() -> Chunks {
         let conf = ConfState { voters: vec![1, 2], ..ConfState::default() };
         let mut file = Chunks::new();
@@ -328,22 +329,22 @@ mod tests {
     }
 
     #[test]
-    fn parts_rest_on_one_another() {
+    fn each_section_must_be_based_on_the_previous() {
         let file = chain();
         let all = decode(&file).unwrap();
         let marks: Vec<_> = all.iter().map(|r| (r.since, r.mark.index, r.data.len())).collect();
         assert_eq!(marks, [(0, 5, 0), (5, 7, 600), (7, 9, sample().1.len())]);
-        // Without the one in the middle.
+        // Drop the middle section.
         let first = HEADER as u64 + 32;
         let last = all[2].data.len() + HEADER as u64 + 40;
         let mut holed = file.slice(0, first);
         holed.extend(&file.slice(file.len() - last, last));
-        assert_eq!(decode(&holed).unwrap_err(), "its parts do not rest on one another");
+        assert_eq!(decode(&holed).unwrap_err(), "a section is not based on the previous one");
         assert!(!arrives(&holed, all[2].mark, &[1, 2, 3], 50));
     }
 
     #[test]
-    fn a_snapshot_reads_back_and_shares_its_parts() {
+    fn snapshot_round_trips() {
         let (file, data) = sample();
         let read = decode(&file).unwrap().remove(0);
         assert_eq!((read.group, read.mark.index, &read.conf.voters[..]), (3, 9, &[1, 2, 3][..]));
@@ -359,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_arrives_must_be_what_was_announced() {
+    fn incoming_file_must_match_announcement() {
         let mark = Mark { index: 9, term: 2, chain: 4 };
         let steps = [1, 7, 64, 100, 10_000].into_iter();
         for (step, file) in steps.flat_map(|step| [(step, sample().0), (step, chain())]) {
@@ -373,12 +374,12 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_another_format_is_told_from_damage() {
+    fn unknown_format_is_distinguished_from_corruption() {
         let mut bytes = sample().0.to_bytes().to_vec();
         let conf = ConfState::default();
         bytes[20] = 1;
         let damaged = Chunks::from(bytes.clone());
-        assert_eq!(decode(&damaged).unwrap_err(), "its header's checksum is wrong");
+        assert_eq!(decode(&damaged).unwrap_err(), "header checksum mismatch");
         let members = u32::from_le_bytes(bytes[8..12].try_into().unwrap()) as usize;
         let crc = crc32fast::hash(&bytes[4..HEADER + members]);
         bytes[..4].copy_from_slice(&crc.to_le_bytes());
@@ -390,7 +391,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn damage_is_noticed_on_arrival(
+        fn corruption_is_detected_during_transfer(
             at in any::<prop::sample::Index>(),
             flip in 1u8..,
             step in 1usize..500,
@@ -405,7 +406,7 @@ mod tests {
         }
 
         #[test]
-        fn damage_is_noticed(at in any::<prop::sample::Index>(), flip in 1u8..) {
+        fn corruption_is_detected(at in any::<prop::sample::Index>(), flip in 1u8..) {
             let mut bytes = sample().0.to_bytes().to_vec();
             let at = at.index(bytes.len());
             bytes[at] ^= flip;
@@ -413,7 +414,7 @@ mod tests {
         }
 
         #[test]
-        fn a_cut_is_noticed(at in any::<prop::sample::Index>()) {
+        fn truncation_is_detected(at in any::<prop::sample::Index>()) {
             let bytes = sample().0.to_bytes();
             let cut = bytes.slice(..at.index(bytes.len()));
             prop_assert!(decode(&Chunks::from(cut)).is_err());

@@ -1,6 +1,5 @@
-//! Snapshots: the file they are kept in (`file`), taking one (`take`), reading one back (`read`), and
-//! streaming one to a peer beside Raft's own messages (`stream`). What the state in it means is the
-//! state machine's own matter.
+//! Snapshots: the file format (`file`), creation (`take`), loading (`read`), and transfer to a peer
+//! on a separate connection (`stream`). Only the state machine interprets the state in a snapshot.
 
 pub(crate) mod file;
 pub(crate) mod read;

@@ -1,7 +1,9 @@
-//! Reading a snapshot back: its file, and those that it rests on. A file holds the whole state, or what
-//! changed since an earlier snapshot, whose index it names; that one lies in a file of its own, and so
-//! on down to a whole one. What came from a peer is such a chain in one file. All of it is verified:
-//! a file that is missing, torn or of another group is damage of what was durable once, and is refused.
+//! Loads a snapshot and the snapshots that it is based on. A file holds either the full state or a
+//! delta that names the index of its base. The base is a separate file, and the chain ends at a
+//! full snapshot. A snapshot received from a peer has the entire chain in one file.
+//!
+//! Everything is verified. A file that is missing, torn or from another group means that durable
+//! data was corrupted, so loading fails.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,18 +15,18 @@ use super::file::{self, path};
 use crate::apply::StateMachine;
 use crate::log::Mark;
 
-/// A snapshot's file.
+/// One file in a chain of snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Link {
-    /// The index it stands for.
+    /// The last log index that the snapshot covers.
     pub(crate) index: u64,
-    /// The bytes it has.
+    /// The file size.
     pub(crate) bytes: u64,
 }
 
-/// The state at a position.
+/// A loaded snapshot: the state at one log position.
 pub(crate) struct Whole {
-    /// The whole state of some time ago, and what changed since, in order.
+    /// The full image followed by its deltas, in order.
     parts: Vec<Chunks>,
     pub(crate) conf: ConfState,
     /// The files, oldest first.
@@ -32,12 +34,12 @@ pub(crate) struct Whole {
 }
 
 impl Whole {
-    /// Bytes of all images.
+    /// The total size of all images.
     pub(crate) fn bytes(&self) -> u64 {
         self.parts.iter().map(Chunks::len).sum()
     }
 
-    /// Makes it the machine's state.
+    /// Restores the state machine from this snapshot.
     pub(crate) fn restore(self, machine: &mut dyn StateMachine) -> io::Result<()> {
         let mut parts = self.parts.into_iter();
         machine.restore(parts.next().expect("a file has at least one part"))?;
@@ -46,7 +48,7 @@ impl Whole {
 }
 
 fn refuse(group: u32, index: u64, why: &str) -> io::Error {
-    let text = format!("{} does not serve: {why}", path(group, index));
+    let text = format!("cannot load snapshot {}: {why}", path(group, index));
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
@@ -66,7 +68,7 @@ pub(crate) async fn read(host: &Host, group: u32, mark: Mark) -> io::Result<Whol
         let last = sections.last_mut().expect("there is at least one");
         let expected = if conf.is_none() { last.mark == mark } else { last.mark.index == index };
         if last.group != group || !expected {
-            return Err(refuse("it is of another group or position"));
+            return Err(refuse("it belongs to another group or log position"));
         }
         conf.get_or_insert_with(|| std::mem::take(&mut last.conf));
         links.push_front(Link { index, bytes: rope.len() });
@@ -76,7 +78,7 @@ pub(crate) async fn read(host: &Host, group: u32, mark: Mark) -> io::Result<Whol
             break;
         }
         if since >= index {
-            return Err(refuse("it rests on no earlier one"));
+            return Err(refuse("its base is not an earlier snapshot"));
         }
         index = since;
     }
@@ -84,8 +86,8 @@ pub(crate) async fn read(host: &Host, group: u32, mark: Mark) -> io::Result<Whol
     Ok(Whole { parts: parts.into(), conf, links: links.into() })
 }
 
-/// The indices of the files that the snapshot at `index` consists of, oldest first, by what their
-/// headers say.
+/// Returns the indices of the files that make up the snapshot at `index`, oldest first. Reads only
+/// their headers.
 pub(crate) async fn rests_on(disk: &Disk, group: u32, index: u64) -> io::Result<Vec<u64>> {
     let mut chain = vec![index];
     loop {
@@ -95,7 +97,7 @@ pub(crate) async fn rests_on(disk: &Disk, group: u32, index: u64) -> io::Result<
         match file::since(&header).map_err(|why| refuse(group, index, why))? {
             0 => break,
             since if since < index => chain.push(since),
-            _ => return Err(refuse(group, index, "it rests on no earlier one")),
+            _ => return Err(refuse(group, index, "its base is not an earlier snapshot")),
         }
     }
     chain.reverse();

@@ -1,12 +1,12 @@
-//! A snapshot travels on a connection of its own, beside Raft's messages: an announcement (the
-//! message without its data, and the file's length), the file in frames of at most a megabyte, and
-//! one answer when the receiver has it durable. Only then does the receiver's Raft learn of it. A
-//! receiver that restores in one piece must have the memory for it, or does without the snapshot and
-//! is sent it again.
+//! Snapshot transfer, on a connection separate from Raft's messages. The sender sends an
+//! announcement (the message without its data, plus the file length), then the file in frames of at
+//! most 1 MB. The receiver responds once the file is durable, and only then passes the snapshot to
+//! Raft. A receiver that restores in one piece needs enough memory; otherwise it discards the
+//! snapshot, which is then resent.
 //!
-//! The receiver believes nothing: what arrives is verified on the way to the disk, because once it
-//! bears a snapshot's name the log is given up for it, and a bad one would stop every boot. One that is
-//! whole and of a format that is not known here ends the node: it would be sent again for ever.
+//! The receiver verifies the data while writing it. Once the file has its final name it replaces
+//! the log, so a bad file would make every restart fail. An intact snapshot in an unknown format
+//! stops the node, because it would otherwise be resent forever.
 
 use std::io;
 use std::time::Duration;
@@ -27,10 +27,10 @@ use crate::transport::{Purpose, hello};
 const SNAPSHOT: Class = Class("snapshot");
 const PIECE: u64 = 1_000_000;
 const DONE: &[u8] = b"done";
-/// How long a sender waits for the answer that there is no room, and its next attempt with it.
+/// How long a receiver that is out of space delays its rejection, and so the sender's retry.
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
 
-/// A snapshot on its way to a peer.
+/// An outgoing snapshot transfer.
 pub(crate) struct Outgoing {
     pub(crate) host: Host,
     pub(crate) addr: Addr,
@@ -38,7 +38,7 @@ pub(crate) struct Outgoing {
     pub(crate) cluster: u64,
     pub(crate) dial_timeout: Duration,
     pub(crate) stall: Duration,
-    /// The snapshot may rest on others; all of them are sent, as one file.
+    /// Whether the snapshot may be based on others. If so, the entire chain is sent as one file.
     pub(crate) chained: bool,
     pub(crate) group: u32,
     pub(crate) message: Message,
@@ -46,7 +46,7 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Sends it and reports how that went.
+    /// Sends the snapshot and reports the result to the consensus loop.
     pub(crate) async fn run(mut self) {
         let group = self.group;
         let to = self.message.to;
@@ -96,8 +96,8 @@ impl Outgoing {
     }
 }
 
-/// Receives one snapshot; any failure closes the connection and leaves nothing behind. Without room,
-/// or memory, the sender is left waiting for a while, because it sends again as soon as it knows.
+/// Receives one snapshot. On failure, closes the connection and removes the temporary file. If disk
+/// space or memory ran out, waits before closing, because the sender retries immediately.
 pub(crate) async fn receive(
     accept: &Accept,
     from: u64,
@@ -138,7 +138,8 @@ async fn store(
     let clock = accept.host.clock();
     let stall = accept.config.snapshot_stall;
     let announced = next(clock.within(stall, rx.recv()).await)?;
-    let (envelope, len) = decode_one(&announced).ok_or(invalid("no announcement"))?;
+    let (envelope, len) =
+        decode_one(&announced).ok_or(invalid("missing or invalid snapshot announcement"))?;
     let is_snapshot = envelope.message.get_msg_type() == MessageType::MsgSnapshot;
     let mark = snapshot_mark(envelope.message.get_snapshot());
     let Some(mark) = mark.filter(|_| is_snapshot && accept.addressed(from, &envelope)) else {
@@ -146,7 +147,7 @@ async fn store(
     };
     let disk = accept.host.disk();
     if len > MAX_LEN {
-        return Err(invalid("longer than any snapshot"));
+        return Err(invalid("the snapshot exceeds the maximum size"));
     }
     if len > disk.space().await? {
         return Err(io::ErrorKind::StorageFull.into());
@@ -161,10 +162,10 @@ async fn store(
         let piece = next(clock.within(stall, rx.recv()).await)?;
         got += piece.len();
         if got > len {
-            return Err(invalid("more than announced"));
+            return Err(invalid("received more bytes than announced"));
         }
         arriving.push(&piece).map_err(|why| match why {
-            FOREIGN => foreign(format!("the snapshot that n{from} sends")),
+            FOREIGN => foreign(format!("the snapshot sent by n{from}")),
             why => invalid(why),
         })?;
         file.append(SNAPSHOT, piece).await?;

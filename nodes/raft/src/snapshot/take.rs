@@ -1,17 +1,17 @@
-//! Taking snapshots. The serialisation runs as work *of the configured thread*: with
-//! `snapshot_thread = "raft"` it holds the thread that answers heartbeats, which is the whole of
-//! snapshot starvation. State and index are captured together, under the replica's lock, when the
-//! work is done. Then the file is written beside the old one, synced, renamed, and only then does
-//! the log learn of it. One that fails, for lack of room, of memory or otherwise, leaves nothing
-//! behind and is tried again after a tenth of the interval.
+//! Snapshot creation. Serialisation runs *on the configured thread*. With
+//! `snapshot_thread = "raft"` it blocks the thread that responds to heartbeats, which is the cause
+//! of snapshot starvation. When that work finishes, the state and index are captured together under
+//! the replica's lock. The file is then written next to the old one, fsynced and renamed, and only
+//! then recorded in the log. A snapshot that fails (for lack of disk space or memory, or otherwise)
+//! leaves no file and is retried after a tenth of the interval.
 //!
-//! With `snapshot_kind = "incremental"` a file holds what changed since the snapshot before it, and
-//! those that it rests on stay. When the changes have come to more than the last whole state, the
-//! next one is whole again, and what it makes superfluous goes once the log has its mark.
+//! With `snapshot_kind = "incremental"`, a file holds the changes since the previous snapshot, and
+//! its bases are kept. Once the deltas are larger in total than the last full snapshot, the next
+//! snapshot is full again. The files that it supersedes are removed once it is recorded in the log.
 //!
-//! With `snapshot_form = "whole"` the image is an object of its own, as .NET's
-//! `SerializeToUtf8Bytes` makes one: a buffer that doubles when it is full, the old one alive until
-//! it is copied, and then a copy of just the right size.
+//! With `snapshot_form = "whole"`, the image is built as one object, as in .NET's
+//! `SerializeToUtf8Bytes`. A buffer doubles when it is full, the old buffer lives until it is
+//! copied, and the result is a final copy of the exact size.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,29 +32,30 @@ use crate::plants::Plants;
 use crate::rope::Reader;
 
 const SNAPSHOT: Class = Class("snapshot");
-/// A large file is written in pieces, so that other writers get their turn at the device.
+/// Large files are written in chunks of this size, so that other writers can use the device in
+/// between.
 const PIECE: u64 = 4 << 20;
-/// Memory of a snapshot that is streamed, and with which a whole one begins.
+/// The buffer size for a streamed snapshot, and the initial buffer size for a `whole` one.
 pub(crate) const BUFFER: u64 = 64 << 10;
 
-/// What the snapshot task is asked for.
+/// A request to the snapshot task.
 pub(crate) enum TakeJob {
     /// Take a snapshot of this group now.
     Take { group: u32 },
-    /// Snapshots of the group before this index are not needed any more.
+    /// Remove the group's snapshots before index `before`.
     Clean { group: u32, before: u64 },
 }
 
-/// A snapshot that is durable under its name.
+/// A snapshot whose file is durable under its final name.
 #[derive(Debug)]
 pub(crate) struct Taken {
     pub(crate) group: u32,
     pub(crate) mark: Mark,
-    /// Who belongs to the group there.
+    /// The membership at `mark`.
     pub(crate) conf: ConfState,
     pub(crate) bytes: u64,
     pub(crate) started: Mono,
-    /// When the image was there, and nothing of it on the disk.
+    /// The time when serialisation finished, before anything was written.
     pub(crate) serialized: Mono,
 }
 
@@ -63,14 +64,15 @@ pub(crate) struct Taker {
     pub(crate) host: Host,
     pub(crate) plants: Plants,
     pub(crate) thread: Thread,
-    /// The image is one object before it is written.
+    /// Whether the image is built as one object before it is written.
     pub(crate) whole: bool,
-    /// A snapshot may rest on the one before it, and whether any may.
+    /// Whether new snapshots may be deltas (`incremental`), and whether any snapshot, new or on
+    /// disk, may be one (`chained`).
     pub(crate) incremental: bool,
     pub(crate) chained: bool,
-    /// All garbage is collected when one is written.
+    /// Whether a full garbage collection follows each successful snapshot.
     pub(crate) collects: bool,
-    /// Told of every snapshot that is written, or given up.
+    /// Notified whenever a snapshot is written or fails.
     pub(crate) written: Arc<Notify>,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
     pub(crate) jobs: Mailbox<TakeJob>,
@@ -78,7 +80,7 @@ pub(crate) struct Taker {
 }
 
 impl Taker {
-    /// Serves until the mailbox is closed.
+    /// Processes jobs until the mailbox is closed.
     pub(crate) async fn run(self) {
         let mut round = Vec::new();
         while self.jobs.take(&mut round).await {
@@ -126,8 +128,9 @@ impl Taker {
             gathering.await?;
         }
         let work = Work { kind, bytes };
-        // State and index in two steps are two moments: a fuzzy snapshot, which needs a log that may
-        // be applied to it twice, as ZooKeeper's; this one is said to hold what it lacks.
+        // Injected bug: capturing the state and index at different times gives a fuzzy snapshot,
+        // which needs an idempotent log like ZooKeeper's. Here the index covers entries that the
+        // state lacks.
         let captured =
             self.plants.snapshot_mark_too_late.then(|| replica.lock().machine.snapshot());
         if captured.is_some() {
@@ -156,7 +159,8 @@ impl Taker {
         Ok(Taken { group, mark, conf, bytes, started, serialized })
     }
 
-    /// What changed since the newest snapshot, and its index, if that does for the next one.
+    /// Returns the index of the newest snapshot and the changes since then, or `None` if the next
+    /// snapshot must be full.
     fn delta(&self, replica: &Replica) -> Option<(u64, Image)> {
         let (base, deltas) = replica.links.split_first().filter(|_| self.incremental)?;
         let since = deltas.last().unwrap_or(base).index;
@@ -167,19 +171,20 @@ impl Taker {
         Some((since, replica.machine.delta(since)?))
     }
 
-    /// The memory that an image of so many bytes takes while it is written.
+    /// Reserves the memory needed to write an image of `bytes` bytes.
     fn buffer(&self, bytes: u64) -> io::Result<Reservation> {
         let memory = self.host.memory();
         if self.whole { serialised(&memory, bytes) } else { memory.claim(IMAGE, BUFFER) }
     }
 
-    /// Writes the file beside the old one and makes it and its name durable.
+    /// Writes and fsyncs `tmp`, renames it to `target` and fsyncs the directory.
     async fn store(&self, rope: &Chunks, tmp: &str, target: &str) -> io::Result<()> {
         let disk = self.host.disk();
         let file = disk.open(tmp, OpenMode::Fresh).await?;
         let mut reader = Reader::new(rope);
         while reader.left() > 0 {
-            let piece = reader.rope(PIECE.min(reader.left())).expect("as much is left");
+            let piece =
+                reader.rope(PIECE.min(reader.left())).expect("bounded by the remaining length");
             file.append(SNAPSHOT, piece).await?;
         }
         if !self.plants.compact_before_snapshot_durable {
@@ -189,14 +194,14 @@ impl Taker {
         disk.sync_dir().await
     }
 
-    /// Removes superseded files. A failure leaves a file behind that the next boot removes.
+    /// Removes superseded files. If a removal fails, the next boot removes the file.
     async fn clean(&self, group: u32, before: u64) {
         let disk = self.host.disk();
         let mut oldest = path(group, before);
         let prefix = format!("snap/{group}-");
         let names = disk.list(&prefix).await.unwrap_or_default();
         if self.chained && !self.plants.delta_base_forgotten {
-            // What stays may rest on earlier ones.
+            // The oldest retained snapshot may be based on earlier ones.
             let stays = names.iter().find(|n| **n >= oldest && !n.contains('.'));
             let index = stays.and_then(|n| n.strip_prefix(&prefix)?.parse().ok());
             let Some(index) = index else { return };
@@ -209,20 +214,20 @@ impl Taker {
     }
 }
 
-/// What the claims are called.
+/// The name of the memory reservations for snapshot images.
 const IMAGE: &str = "snapshot_image";
 
-/// An image in one object, with the buffers that it went through.
+/// Reserves memory for an image built as one object, including the intermediate buffers.
 fn serialised(memory: &Memory, bytes: u64) -> io::Result<Reservation> {
     let mut buffer = memory.claim(IMAGE, BUFFER)?;
     while buffer.bytes() < bytes {
-        // The old one lives until the new one is there.
+        // The old buffer is freed only after the new one is allocated.
         buffer = memory.claim(IMAGE, buffer.bytes() * 2)?;
     }
     memory.claim(IMAGE, bytes)
 }
 
-/// Why a snapshot failed, as its event says it.
+/// Maps an error to the `why` code of the `SnapshotFailed` event.
 fn reason(error: &io::Error) -> u64 {
     match error.kind() {
         io::ErrorKind::OutOfMemory => 1,
@@ -286,13 +291,17 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_was_taken_survives_a_power_loss() {
+    fn completed_snapshot_survives_power_loss() {
         let mut taken = 0;
         for budget in 0..12 {
             let machine = TestMachine::new().with_budget(budget);
             if at_once(taker(&machine).take(1)).is_some() {
                 taken += 1;
-                let file = machine.after(true).files().remove(&path(1, 7)).expect("under its name");
+                let file = machine
+                    .after(true)
+                    .files()
+                    .remove(&path(1, 7))
+                    .expect("the file has its final name");
                 assert!(crate::snapshot::file::decode(&Chunks::from(file)).is_ok());
             }
         }
@@ -300,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn without_room_nothing_is_left_and_it_is_due_again_soon() {
+    fn full_disk_leaves_no_file_and_snapshot_is_retried_soon() {
         let machine = TestMachine::new().with_room(900, 0);
         let taker = taker(&machine);
         let error = at_once(taker.take(1)).unwrap().unwrap_err();
@@ -312,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_image_takes_its_buffers_and_a_streamed_one_next_to_nothing() {
+    fn whole_image_reserves_growing_buffers_and_streamed_image_only_one() {
         let claimed = |machine: &TestMachine| machine.memory_used();
         let bytes = 300_000;
         let machine = TestMachine::new();
@@ -321,25 +330,30 @@ mod tests {
         assert_eq!(claimed(&machine), (0, BUFFER, 0));
         taker.whole = true;
         let image = taker.buffer(bytes).unwrap();
-        // 64, 128, 256 and 512 KiB; the last beside the one before it, and then beside the image.
+        // Buffers of 64, 128, 256 and 512 KiB. The last coexists with its predecessor, then with
+        // the image.
         assert_eq!(claimed(&machine), (bytes, (512 << 10) + bytes, 0));
         drop(image);
         for (largest, fits) in [(BUFFER, false), (bytes, false), (512 << 10, true)] {
             let machine = TestMachine::new().with_largest(largest);
             let taker = Taker { whole: true, ..self::taker(&machine) };
             assert_eq!(taker.buffer(bytes).is_ok(), fits, "{largest}");
-            assert_eq!(claimed(&machine).0, 0, "nothing stays");
+            assert_eq!(claimed(&machine).0, 0, "all memory is released");
         }
     }
 
     #[test]
-    fn without_memory_a_snapshot_fails_and_says_so_and_garbage_goes_after_one() {
+    fn snapshot_reports_out_of_memory_and_gc_follows_success() {
         for (largest, word) in [(BUFFER - 1, "snapshot_failed"), (BUFFER, "snapshot_started")] {
             let machine = TestMachine::new().with_largest(largest);
             let taker = Taker { whole: true, collects: true, ..taker(&machine) };
             let input = at_once(taker.attempt(1)).unwrap();
             assert_eq!(matches!(input, Input::SnapshotTaken(_)), largest == BUFFER);
-            assert_eq!(machine.files().len() as u64, machine.memory_used().2, "one for each");
+            assert_eq!(
+                machine.files().len() as u64,
+                machine.memory_used().2,
+                "one collection per snapshot"
+            );
             assert_eq!(
                 (machine.memory_used().0, machine.words().pop().unwrap().as_str()),
                 (0, word)
@@ -348,7 +362,7 @@ mod tests {
         }
     }
 
-    /// Keys with their last index and value. None is ever removed.
+    /// A state machine that maps each key to its last index and value. Keys are never removed.
     #[derive(Clone, Default)]
     struct Keys(Arc<Mutex<BTreeMap<u8, (u64, u8)>>>);
 
@@ -403,7 +417,7 @@ mod tests {
         (taker, keys)
     }
 
-    /// Applies one entry to each of the keys, and takes a snapshot as if the log then had its mark.
+    /// Applies one entry per key, then takes a snapshot as if the log recorded it.
     fn round(taker: &Taker, keys: &[u8], value: u8) -> Option<Mark> {
         {
             let mut replica = taker.replicas[&1].lock();
@@ -418,12 +432,14 @@ mod tests {
 
     fn comes_to(machine: &TestMachine, mark: Mark) -> io::Result<BTreeMap<u8, (u64, u8)>> {
         let mut keys = Keys::default();
-        at_once(read(&machine.host(), 1, mark)).expect("through")?.restore(&mut keys)?;
+        at_once(read(&machine.host(), 1, mark))
+            .expect("completes without blocking")?
+            .restore(&mut keys)?;
         Ok(keys.0.lock().clone())
     }
 
     #[test]
-    fn changes_rest_on_a_whole_state_until_they_outweigh_it() {
+    fn snapshots_are_deltas_until_they_exceed_the_full_size() {
         let machine = TestMachine::new();
         let (taker, keys) = chaining(&machine);
         let all: Vec<u8> = (0..60).collect();
@@ -434,12 +450,12 @@ mod tests {
             at_once(taker.clean(1, mark.index)).unwrap();
             files.push(machine.files().len());
         }
-        // 704 bytes, and 164 for each change.
+        // The full snapshot is 704 bytes, and each delta 164.
         assert_eq!(files, [1, 2, 3, 4, 5, 6, 1, 2, 3]);
     }
 
     #[test]
-    fn a_chain_that_is_torn_or_lacks_a_file_is_refused() {
+    fn chain_with_torn_or_missing_file_is_rejected() {
         let machine = TestMachine::new();
         let taker = chaining(&machine).0;
         let marks = [0, 1, 2].map(|value| round(&taker, &[value, 9], value).unwrap());
@@ -462,7 +478,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn wherever_it_ends_the_last_chain_with_a_mark_comes_to_its_state(
+        fn last_recorded_chain_restores_after_crash_at_any_point(
             rounds in prop::collection::vec((prop::collection::vec(0u8..40, 1..20), 0u8..), 1..9),
             budget in 0u64..120,
             power_loss in any::<bool>(),

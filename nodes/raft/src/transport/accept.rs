@@ -1,9 +1,10 @@
-//! The receiving side: accepts connections, believes a hello of the same cluster, and hands
-//! messages to the consensus loop, a frame at a time. A frame that is garbage, or a message that no
-//! honest peer sends on this way, ends its connection and nothing else. So does a frame beyond
-//! `body_limit`, as with an HTTP server's bound on bodies: its sender, told nothing, sends it again.
-//! A peer that dials anew has given up what it dialled before, even if this end never heard of it:
-//! its latest connection ends the one before.
+//! The receiving side. Accepts connections, trusts any hello from the same cluster, and passes
+//! messages to the consensus loop one frame at a time.
+//!
+//! An invalid frame, or a message that no correct peer sends on such a connection, closes only that
+//! connection. So does a frame larger than `body_limit`, like an HTTP server's body size limit; the
+//! sender gets no error message and resends it. A peer that reconnects has abandoned its previous
+//! connection, even if this side has not noticed, so the new connection closes the old one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,12 +23,12 @@ use crate::event::RaftEvent;
 use crate::mailbox::Mailbox;
 use crate::snapshot::stream;
 
-/// How long a new connection may wait with its hello.
+/// How long to wait for the hello on a new connection.
 const HELLO_WITHIN: Duration = Duration::from_secs(5);
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
-/// What the receiving side needs to know.
+/// The shared state of the receiving side.
 pub(crate) struct Accept {
     pub(crate) host: Host,
     pub(crate) thread: Thread,
@@ -35,21 +36,22 @@ pub(crate) struct Accept {
     pub(crate) cluster: u64,
     /// Ids of the peers that may send.
     pub(crate) peers: Vec<u64>,
-    /// The groups that exist, in order.
+    /// The ids of all groups, sorted.
     pub(crate) groups: Vec<u32>,
-    /// Whether frames are compared with their checksums.
+    /// Whether frame checksums are verified.
     pub(crate) sums: Sums,
     pub(crate) config: Config,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
     pub(crate) inbox: Mailbox<Input>,
-    /// Tasks of open connections, to be ended with the node.
+    /// The tasks of open connections by connection id. They are cancelled at shutdown.
     pub(crate) connections: Mutex<BTreeMap<u64, Task>>,
-    /// The connection on which a peer sends its messages.
+    /// Maps each peer id to the id of its current message connection.
     pub(crate) current: Mutex<BTreeMap<u64, u64>>,
 }
 
 impl Accept {
-    /// From now on the peer sends on this connection; false if it has dialled another since.
+    /// Makes this the peer's current connection and closes the previous one. Returns `false` if the
+    /// peer already has a newer connection.
     fn replaces(&self, from: u64, number: u64) -> bool {
         let mut current = self.current.lock();
         let before = current.get(&from).copied();
@@ -64,7 +66,7 @@ impl Accept {
         true
     }
 
-    /// Claims the memory that a peer's snapshot takes until it is restored.
+    /// Reserves the memory that a peer's snapshot needs until it is restored.
     pub(crate) fn claim(&self, group: u32, index: u64, bytes: u64) -> io::Result<()> {
         if self.config.restore_form == SnapshotForm::Whole {
             let claim = restoring(&self.host, (group, index), bytes)?;
@@ -73,13 +75,13 @@ impl Accept {
         Ok(())
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub(crate) fn end(&self) {
         let tasks = std::mem::take(&mut *self.connections.lock());
         tasks.into_values().for_each(Task::cancel);
     }
 
-    /// Whether an honest peer would send this message in a frame.
+    /// Whether a correct peer could send this message on a message connection.
     fn accepts(&self, from: u64, envelope: &Envelope) -> bool {
         use MessageType::*;
         let message = &envelope.message;
@@ -98,7 +100,7 @@ impl Accept {
         expected && self.addressed(from, envelope)
     }
 
-    /// Whether it is from that peer, to this node, about a group that exists.
+    /// Whether the message is from peer `from`, to this node, and for an existing group.
     pub(crate) fn addressed(&self, from: u64, envelope: &Envelope) -> bool {
         let message = &envelope.message;
         message.from == from
@@ -108,7 +110,7 @@ impl Accept {
     }
 }
 
-/// Accepts until cancelled.
+/// Accepts connections until cancelled.
 pub(crate) async fn run(accept: Arc<Accept>, listener: Listener) {
     let mut count = 0u64;
     loop {
@@ -174,7 +176,7 @@ async fn receive(accept: &Accept, purpose: Purpose, from: u64, mut tx: Sender, m
     }
 }
 
-/// Decodes a frame; on any doubt none of it counts.
+/// Decodes a frame into `inputs`. If any message is invalid, discards them all.
 fn take(accept: &Accept, from: u64, frame: &Chunks, turn: &mut Vec<Input>) -> Result<(), Garbage> {
     let mut honest = true;
     let outcome = decode(frame, accept.sums, |envelope| {
@@ -214,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_beyond_the_limit_ends_its_connection_and_is_not_looked_at() {
+    fn oversized_frame_closes_connection_without_being_decoded() {
         let mut message = Message { from: 2, to: 1, term: 1, ..Message::default() };
         message.set_msg_type(MessageType::MsgHeartbeat);
         let mut once = Some(Envelope { group: 1, message }).into_iter();
@@ -227,7 +229,7 @@ mod tests {
             let net = machine.host().net();
             let addr = host::Addr("n2".to_string());
             let conn = at_once(net.dial(&addr, Duration::ZERO, host::Style::Stream));
-            let (tx, rx) = conn.expect("through").expect("dialled").split();
+            let (tx, rx) = conn.expect("completes without blocking").expect("connected").split();
             let ended = at_once(receive(&accept, Purpose::Stream, 2, tx, rx)).is_some();
             assert_eq!((ended, accept.inbox.take_now().len()), (taken == 0, taken), "{limit}");
             let said: &[&str] = if taken == 0 { &["body_refused", "aborted"] } else { &[] };

@@ -1,14 +1,15 @@
-//! Frames of messages. In front stands one flat header: its length, a count, a crc32 of all the
-//! rest of it, and per message its group, its protobuf form *without* entry bodies, and the lengths
-//! of those bodies. The bodies follow as shared slices, so a megabyte is neither copied into a frame
-//! nor out of it; each is vouched for by the crc32 in its entry's context, which the header's covers.
-//! A frame that its sums do not fit is garbage, and ends its connection: TCP's own checksum of 16
-//! bits lets one damaged segment in ten thousands through.
+//! The wire format of message frames. A frame starts with a contiguous header: its length, a
+//! message count and a CRC-32 of the rest of the header. For each message the header then holds the
+//! group, the protobuf encoding *without* entry bodies, and the lengths of those bodies. The bodies
+//! follow as shared slices, so they are never copied into or out of a frame. Each body is protected
+//! by the CRC-32 in its entry's context, which the header CRC covers. A checksum mismatch closes
+//! the connection. TCP's 16-bit checksum is not enough, because it misses one corrupt segment in
+//! tens of thousands.
 //!
-//! Decoding believes no length before it has compared it with what is there. Messages have no
-//! recursive type, so parsing them cannot exhaust the stack. What the log takes for granted of an
-//! entry is checked here too, where it costs its sender a connection; in the log it would cost the
-//! node its life, at every boot anew.
+//! The decoder checks every length against the available bytes. Messages have no recursive type, so
+//! parsing cannot overflow the stack. The decoder also checks the log's assumptions about entries.
+//! Here a bad entry only closes the sender's connection; in the log it would stop the node at every
+//! boot.
 
 use bytes::{BufMut, BytesMut};
 use host::{Chunks, Class};
@@ -20,29 +21,29 @@ use crate::members::{is_change, read};
 use crate::rope::{Numbers, Reader};
 use crate::wal::codec::MAX_CONTEXT;
 
-/// Longer entry bodies are not proposed and not accepted.
+/// The maximum size of an entry body, both proposed and received.
 pub(crate) const MAX_BODY: usize = 32 << 20;
 const MAX_MESSAGES: u32 = 65_536;
 /// Length, count and crc32.
 const HEAD: usize = 12;
 
-/// What becomes of a frame's checksums on receipt.
+/// Whether the checksums of a received frame are verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sums {
-    /// They are compared with what they vouch for.
+    /// Checksums are verified.
     Compared,
-    /// Nobody looks at them: a planted defect.
+    /// Checksums are ignored (an injected bug).
     Ignored,
 }
 
-/// A message of a group.
+/// A Raft message with its group id.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Envelope {
     pub(crate) group: u32,
     pub(crate) message: Message,
 }
 
-/// Bytes of a message's entries: what windows are counted in.
+/// Returns the size of a message's entries, as counted by flow control.
 pub(crate) fn body_bytes(message: &Message) -> u64 {
     message.entries.iter().map(crate::log::entry_size).sum()
 }
@@ -53,8 +54,8 @@ pub(crate) struct Frame {
     pub(crate) data: Chunks,
 }
 
-/// Puts messages into one frame, as many from the front as fit into `limit` bytes, but one at
-/// least.
+/// Encodes messages into one frame for as long as `has_room` accepts the size so far. Takes at
+/// least one message.
 pub(crate) fn encode(
     messages: &mut impl Iterator<Item = Envelope>,
     more: impl Fn(u64) -> bool,
@@ -82,7 +83,7 @@ pub(crate) fn encode(
     Frame { class: class.unwrap_or(Class("raft")), data }
 }
 
-/// The crc32 of a header but for the crc32 itself.
+/// Returns the CRC-32 of a header, excluding the CRC field.
 fn header_sum(numbers: &[u8], messages: &[u8]) -> u32 {
     let mut sum = crc32fast::Hasher::new();
     sum.update(numbers);
@@ -119,7 +120,8 @@ fn class_of(message: &Message) -> Class {
     })
 }
 
-/// The class of a frame that carries both: appends name it, for they are what a fault is after.
+/// Returns the class of a frame that has messages of both classes. `append` wins, because faults
+/// target appends.
 fn merge(a: Option<Class>, b: Class) -> Class {
     match a {
         Some(a) if b != Class("append") => a,
@@ -127,11 +129,11 @@ fn merge(a: Option<Class>, b: Class) -> Class {
     }
 }
 
-/// Why a frame is none.
+/// The reason why a frame is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Garbage(pub(crate) &'static str);
 
-/// Takes a frame apart and hands each message to `each`.
+/// Decodes a frame and calls `on_message` for each message.
 pub(crate) fn decode(
     frame: &Chunks,
     sums: Sums,
@@ -142,81 +144,84 @@ pub(crate) fn decode(
     let mut n = Numbers(&head);
     let (len, count) = n.u32().zip(n.u32()).ok_or(Garbage("no header"))?;
     if count == 0 || count > MAX_MESSAGES {
-        return Err(Garbage("an impossible count of messages"));
+        return Err(Garbage("invalid message count"));
     }
     let len = u64::from(len).checked_sub(HEAD as u64);
-    let len = len.ok_or(Garbage("an impossible header length"))?;
-    let header = reader.take(len).ok_or(Garbage("a header beyond the frame"))?;
+    let len = len.ok_or(Garbage("invalid header length"))?;
+    let header = reader.take(len).ok_or(Garbage("header extends past the end of the frame"))?;
     if sums == Sums::Compared && n.u32() != Some(header_sum(&head[..8], &header)) {
-        return Err(Garbage("a header that its checksum does not fit"));
+        return Err(Garbage("header checksum mismatch"));
     }
     let mut at = 0;
     for _ in 0..count {
         let mut n = Numbers(&header[at..]);
-        let (group, size) = n.u32().zip(n.u32()).ok_or(Garbage("a message beyond the header"))?;
+        let (group, size) =
+            n.u32().zip(n.u32()).ok_or(Garbage("message extends past the end of the header"))?;
         at += 8;
         let end = at + size as usize;
-        let bytes = n.bytes(size as usize).ok_or(Garbage("a message beyond the header"))?;
+        let bytes =
+            n.bytes(size as usize).ok_or(Garbage("message extends past the end of the header"))?;
         let mut message = Message::default();
         if !proto::read(&header, bytes, &mut message) {
-            return Err(Garbage("not a message"));
+            return Err(Garbage("invalid protobuf message"));
         }
         at = end;
         for entry in message.entries.iter_mut() {
-            let body_len = n.u32().ok_or(Garbage("a body without length"))?;
+            let body_len = n.u32().ok_or(Garbage("missing body length"))?;
             at += 4;
             if body_len as usize > MAX_BODY || !entry.data.is_empty() {
-                return Err(Garbage("a body too long or in the wrong place"));
+                return Err(Garbage("body is too long or inside the header"));
             }
-            entry.data =
-                reader.take(u64::from(body_len)).ok_or(Garbage("a body beyond the frame"))?;
+            entry.data = reader
+                .take(u64::from(body_len))
+                .ok_or(Garbage("body extends past the end of the frame"))?;
         }
         consecutive(&message)?;
         message.entries.iter().try_for_each(|entry| readable(entry, sums))?;
         each(Envelope { group, message });
     }
     if at != header.len() || reader.left() > 0 {
-        return Err(Garbage("bytes behind the last message"));
+        return Err(Garbage("trailing bytes after the last message"));
     }
     Ok(())
 }
 
-/// Whether the log can take the entries at all: one index after the other, right behind the entry
-/// that the message names, under terms that do not fall and are not of the future.
+/// Checks that the entries have consecutive indices starting at `message.index + 1`, and that their
+/// terms neither decrease nor exceed the message's term.
 fn consecutive(message: &Message) -> Result<(), Garbage> {
     let mut index = message.index;
     let mut term = message.log_term;
     for entry in message.entries.iter() {
         if index.checked_add(1) != Some(entry.index) || entry.term < term {
-            return Err(Garbage("entries that are no piece of a log"));
+            return Err(Garbage("entry indices are not consecutive or terms decrease"));
         }
         (index, term) = (entry.index, entry.term);
     }
     let future = !message.entries.is_empty() && term > message.term;
-    if future { Err(Garbage("an entry of a later term than its message")) } else { Ok(()) }
+    if future { Err(Garbage("entry term is higher than the message term")) } else { Ok(()) }
 }
 
-/// Whether the entry would be read back from the log as it is.
+/// Checks that the entry could be read back unchanged from the log.
 fn readable(entry: &Entry, sums: Sums) -> Result<(), Garbage> {
     let context = entry.context.len();
     if context > MAX_CONTEXT || (1..ENVELOPE).contains(&context) {
-        return Err(Garbage("a context too long or cut short"));
+        return Err(Garbage("entry context is too long or truncated"));
     }
     if is_change(entry) && read(entry).is_none() {
-        return Err(Garbage("a change of members that is none"));
+        return Err(Garbage("invalid membership change"));
     }
     if context == 0 && !entry.data.is_empty() {
-        return Err(Garbage("a body that nothing vouches for"));
+        return Err(Garbage("body has no checksum"));
     }
-    // 23 us per MiB: a fraction of what receiving the body costs, and it keeps damage out of the
-    // log, where it would stop every boot.
+    // This takes 23 us per MiB, a fraction of the cost of receiving the body. It keeps corruption
+    // out of the log, where it would make every boot fail.
     if sums == Sums::Compared && host::crc::of(&entry.data) != body_crc(entry) {
-        return Err(Garbage("a body that its checksum does not fit"));
+        return Err(Garbage("body checksum mismatch"));
     }
     Ok(())
 }
 
-/// A message on its own, without entries: how a snapshot announces itself.
+/// Encodes the number `extra` and a single message without entries. Used to announce a snapshot.
 pub(crate) fn encode_one(group: u32, message: Message, extra: u64) -> Chunks {
     let mut out = BytesMut::with_capacity(8);
     out.put_u64_le(extra);
@@ -226,7 +231,7 @@ pub(crate) fn encode_one(group: u32, message: Message, extra: u64) -> Chunks {
     data
 }
 
-/// The message and number of `encode_one`.
+/// Decodes the output of `encode_one`.
 pub(crate) fn decode_one(frame: &Chunks) -> Option<(Envelope, u64)> {
     if frame.len() < 8 {
         return None;

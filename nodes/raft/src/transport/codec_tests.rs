@@ -1,4 +1,4 @@
-//! Round trips, sharing of bodies, and garbage.
+//! Tests of round trips, zero-copy bodies and invalid frames.
 
 use super::*;
 use proptest::prelude::*;
@@ -45,14 +45,14 @@ fn bodies_are_shared_not_copied() {
 }
 
 #[test]
-fn the_class_is_append_as_soon_as_one_is_there() {
+fn frame_with_any_append_has_append_class() {
     let frame = |messages: Vec<Envelope>| encode(&mut messages.into_iter(), |_| true).class;
     assert_eq!(frame(vec![heartbeat(), heartbeat()]), Class("heartbeat"));
     assert_eq!(frame(vec![heartbeat(), append(1, &[])]), Class("append"));
     assert_eq!(frame(vec![append(1, &[3]), heartbeat()]), Class("append"));
 }
 
-/// What becomes of a message whose entries were changed.
+/// Applies `change` to a valid append message and returns the result of decoding it.
 fn changed(change: impl FnOnce(&mut Message)) -> Result<(), Garbage> {
     let mut envelope = append(1, &[10, 20, 30]);
     change(&mut envelope.message);
@@ -60,7 +60,7 @@ fn changed(change: impl FnOnce(&mut Message)) -> Result<(), Garbage> {
 }
 
 #[test]
-fn entries_that_the_log_could_not_take_are_garbage() {
+fn entries_invalid_for_the_log_are_rejected() {
     assert_eq!(changed(|_| {}), Ok(()));
     assert!(changed(|m| m.entries[1].index += 1).is_err());
     assert!(changed(|m| m.entries[2].index -= 1).is_err());
@@ -78,7 +78,7 @@ fn entries_that_the_log_could_not_take_are_garbage() {
 
 proptest! {
     #[test]
-    fn what_is_sent_arrives(
+    fn messages_round_trip(
         shapes in prop::collection::vec(
             (any::<u32>(), prop::collection::vec(0usize..900, 0..5)), 1..6,
         ),
@@ -96,7 +96,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_refused_or_read_but_never_panics(
+    fn decoding_garbage_does_not_panic(
         bytes in prop::collection::vec(any::<u8>(), 0..200),
     ) {
         let _ = decode(&Chunks::from(bytes.clone()), Sums::Ignored, drop);
@@ -104,7 +104,7 @@ proptest! {
     }
 
     #[test]
-    fn damage_is_found_and_never_panics(
+    fn corruption_is_detected_without_panic(
         at in any::<prop::sample::Index>(), flip in 1u8.., cut in any::<prop::sample::Index>(),
     ) {
         let frame = encode(&mut vec![append(1, &[10, 300]), heartbeat()].into_iter(), |_| true);

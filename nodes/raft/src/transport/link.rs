@@ -1,16 +1,17 @@
-//! The sending side towards one peer. The consensus loop offers each turn's messages; on an open
-//! stream with room they leave at once, without waking anybody. Otherwise they wait here, bounded
-//! by bytes, and the link's task sends them when it can. While the peer cannot be reached they are
-//! dropped: Raft resends what matters, and stale messages help nobody.
+//! The sending side of the connection to one peer. The consensus loop offers the messages of each
+//! iteration. If the stream is open and has buffer space, they are sent immediately without waking
+//! a task. Otherwise they are queued, up to a byte limit, for the link's task to send. While the
+//! peer is unreachable they are dropped, because Raft resends what it needs and stale messages are
+//! useless.
 //!
-//! A cut swallows what is sent and says nothing, and the operating system tries again ever less
-//! often: after a minute the next attempt may be a minute away. So a connection whose peer confirms
-//! nothing for a while is given up and dialled anew, with attempts that are short and never far
-//! apart. It is the peer's machine that confirms: a peer that has nothing to say, or is slow, keeps
-//! its connection, and one that reads nothing loses it only when the buffers between are full.
+//! A partition drops packets silently, and TCP backs off: after a minute, the next retransmission
+//! may be a minute away. So a connection whose data stays unacknowledged for `link_timeout` is
+//! closed and reopened, with short, frequent attempts. The acknowledgements come from the peer's
+//! kernel, so an idle or slow peer keeps its connection. A peer that stops reading loses it only
+//! once the socket buffers are full.
 //!
-//! In request mode the task sends one batch at a time and waits for its answer; what arises
-//! meanwhile goes with the next batch.
+//! In request mode the task sends one batch at a time and waits for the response. Messages queued
+//! in the meantime form the next batch.
 
 use std::collections::VecDeque;
 use std::io;
@@ -28,10 +29,10 @@ use crate::driver::Input;
 use crate::event::RaftEvent;
 use crate::mailbox::Mailbox;
 
-/// Pause before a peer is dialled again, doubled up to the link's own ceiling.
+/// The initial delay before reconnecting. It doubles up to `LinkConfig::max_backoff`.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 
-/// What a link needs to know.
+/// The configuration of a link.
 #[derive(Clone)]
 pub(crate) struct LinkConfig {
     pub(crate) host: Host,
@@ -40,16 +41,16 @@ pub(crate) struct LinkConfig {
     pub(crate) peer: u64,
     pub(crate) cluster: u64,
     pub(crate) dial_timeout: Duration,
-    /// How long the peer's machine may confirm nothing of what it was sent.
+    /// How long sent data may stay unacknowledged by the peer's host.
     pub(crate) link_timeout: Duration,
-    /// Longest pause between two attempts to dial: half the lower election timeout, so that a peer that
-    /// is back hears its leader before it campaigns.
+    /// The maximum delay between connection attempts. It is half the minimum election timeout, so
+    /// that a returning peer receives a heartbeat before it campaigns.
     pub(crate) pause_max: Duration,
-    /// How long an answer may take; `None` in stream mode.
+    /// The response timeout; `None` in stream mode.
     pub(crate) rpc_timeout: Option<Duration>,
-    /// Bytes after which a frame is closed.
+    /// The size at which a frame takes no more messages.
     pub(crate) frame_bytes: u64,
-    /// Bytes that may wait.
+    /// The maximum number of queued bytes.
     pub(crate) queue_bytes: u64,
     pub(crate) inbox: Mailbox<Input>,
 }
@@ -64,24 +65,24 @@ enum Phase {
 struct Inner {
     phase: Phase,
     tx: Option<Sender>,
-    /// A frame that the window did not take.
+    /// A frame that did not fit into the send window.
     stalled: Option<Frame>,
     queue: VecDeque<Envelope>,
     bytes: u64,
-    /// The task is in the middle of sending; nothing may overtake it.
+    /// Whether the task is sending a frame. If so, new messages are queued to preserve order.
     busy: bool,
     waker: Option<Waker>,
 }
 
-/// What became of a turn's messages.
+/// The result of [`Link::offer`].
 pub(crate) struct Offered {
-    /// None was dropped.
+    /// Whether no message was dropped.
     pub(crate) whole: bool,
-    /// Bytes that wait now.
+    /// The number of bytes now queued.
     pub(crate) queued: u64,
 }
 
-/// A link. Clones share it.
+/// A shared handle to the link to one peer.
 #[derive(Clone)]
 pub(crate) struct Link {
     inner: Arc<Mutex<Inner>>,
@@ -109,12 +110,12 @@ impl Link {
         }
     }
 
-    /// Whether there is a connection to the peer, as far as anybody knows.
+    /// Whether the link is connected, as far as this node can tell.
     pub(crate) fn is_up(&self) -> bool {
         self.inner.lock().phase == Phase::Up
     }
 
-    /// Takes a turn's messages.
+    /// Sends, queues or drops the messages of one loop iteration, leaving `batch` empty.
     pub(crate) fn offer(&self, batch: &mut Vec<Envelope>) -> Offered {
         let mut inner = self.inner.lock();
         if inner.phase == Phase::Down {
@@ -156,7 +157,7 @@ impl Link {
         Offered { whole: !dropped, queued }
     }
 
-    /// What waits for a connection.
+    /// Removes and returns the queued messages.
     #[cfg(test)]
     pub(crate) fn take_queue(&self) -> Vec<Envelope> {
         let mut inner = self.inner.lock();
@@ -216,8 +217,8 @@ fn wake(mut inner: MutexGuard<'_, Inner>) {
     }
 }
 
-/// The link's task: dials, also before there is anything to say, serves the connection until it
-/// breaks, and begins again.
+/// Runs the link's task. Connects even if there is nothing to send, serves the connection until it
+/// breaks, then reconnects.
 pub(crate) async fn run(link: Link, config: LinkConfig) {
     let first = FIRST_PAUSE.min(config.pause_max);
     let mut pause = first;
@@ -252,8 +253,8 @@ async fn dial(config: &LinkConfig) -> io::Result<(Sender, Receiver)> {
     Ok((tx, rx))
 }
 
-/// Until the connection breaks. The peer sends nothing, so whatever it does send, or its silence's
-/// end, is the end.
+/// Sends frames until the connection breaks. The peer never sends in stream mode, so any data, EOF
+/// or error ends the connection.
 async fn stream(link: &Link, tx: Sender, mut rx: Receiver) {
     link.set(Phase::Up, Some(tx));
     let mut broken = pin!(rx.recv());
@@ -279,7 +280,8 @@ async fn stream(link: &Link, tx: Sender, mut rx: Receiver) {
     }
 }
 
-/// One batch at a time, each with its answer, until one fails to come.
+/// Sends one batch at a time and waits for its response. Returns when a response is missing or
+/// wrong.
 async fn request(
     link: &Link,
     config: &LinkConfig,
@@ -318,7 +320,7 @@ async fn request(
     }
 }
 
-/// A request is its number and a frame.
+/// Encodes a request: the sequence number followed by the frame.
 fn numbered(seq: u64, data: &Chunks) -> Chunks {
     let mut head = Vec::with_capacity(8);
     head.put_u64_le(seq);

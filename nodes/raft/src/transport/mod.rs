@@ -1,7 +1,7 @@
-//! How messages travel between peers. `codec` turns the messages of one loop turn into frames,
-//! `link` is the sending side towards one peer, `accept` the receiving side. Each node dials each
-//! peer for what it sends itself; a connection's first frame is a hello that says who is there and
-//! of which cluster.
+//! Message transport between peers. `codec` encodes the messages of one loop iteration into frames,
+//! `link` sends to one peer, and `accept` receives. Each node opens its own connection to each peer
+//! for the messages that it sends. The first frame on a connection is a hello that identifies the
+//! sender and its cluster.
 
 pub(crate) mod accept;
 pub(crate) mod codec;
@@ -13,7 +13,8 @@ use host::{Chunks, Members};
 
 use crate::rope::Numbers;
 
-/// What a hello begins with. The version counts: the frames of one are garbage to another.
+/// The magic number of a hello. It includes the protocol version, because versions are
+/// incompatible.
 const HELLO: u32 = 0x5754_4b32;
 /// Magic, purpose, id, cluster, and the crc32 of these.
 const HELLO_LEN: usize = 25;
@@ -21,23 +22,23 @@ const HELLO_LEN: usize = 25;
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Frames of messages, one way.
+    /// One-way frames of messages.
     Stream,
-    /// Frames of messages, each answered.
+    /// Frames of messages, each acknowledged by a response.
     Request,
     /// One snapshot.
     Snapshot,
 }
 
-/// A number that two nodes share if and only if they were given the same members, and the same
-/// number of first voters.
+/// Returns a hash that is equal on two nodes exactly if they have the same members and the same
+/// number of initial voters.
 pub(crate) fn cluster_hash(members: &Members, voters: u64) -> u64 {
     members.all.iter().fold(crate::chain::GENESIS.wrapping_add(voters), |hash, m| {
         crate::chain::chain(hash, m.id, 0, crc32fast::hash(m.name.as_bytes()), 0)
     })
 }
 
-/// The first frame of a connection.
+/// Encodes the first frame of a connection.
 pub(crate) fn hello(purpose: Purpose, me: u64, cluster: u64) -> Chunks {
     let mut out = BytesMut::with_capacity(HELLO_LEN);
     out.put_u32_le(HELLO);
@@ -49,7 +50,8 @@ pub(crate) fn hello(purpose: Purpose, me: u64, cluster: u64) -> Chunks {
     out.freeze().into()
 }
 
-/// Who says hello, and why; `None` if it is none or of another cluster.
+/// Decodes a hello into its purpose and sender id. Returns `None` if it is invalid or from another
+/// cluster.
 pub(crate) fn read_hello(frame: &Chunks, cluster: u64) -> Option<(Purpose, u64)> {
     let whole = frame.len() == HELLO_LEN as u64;
     let flat: Bytes = if whole { frame.to_bytes() } else { return None };
@@ -75,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hello_of_another_cluster_is_none() {
+    fn foreign_or_corrupt_hello_is_rejected() {
         let frame = hello(Purpose::Request, 3, 77);
         assert_eq!(read_hello(&frame, 77), Some((Purpose::Request, 3)));
         assert_eq!(read_hello(&frame, 78), None);

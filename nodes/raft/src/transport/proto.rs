@@ -1,21 +1,21 @@
-//! Raft's messages in protobuf's form, the very bytes that the library writes. The everyday ones, without a
-//! snapshot or a field that we do not know, are written and read here, without its streams;
-//! whatever else there is, also what is no message at all, goes to the library.
+//! A fast protobuf codec for Raft messages that produces the same bytes as the protobuf library.
+//! Common messages, without a snapshot or unknown fields, are encoded and decoded here without the
+//! library's streams. Everything else, including invalid input, falls back to the library.
 //!
-//! Numbers and order of the fields: `eraftpb.proto` of raft-proto 0.7.
+//! Field numbers and order follow `eraftpb.proto` of raft-proto 0.7.
 
 use bytes::Bytes;
 use protobuf::{CodedInputStream, Message as _, ProtobufEnum};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
-/// How a field's value is written.
+/// Protobuf wire types.
 const NUMBER: u8 = 0;
 const BYTES: u8 = 2;
 
 /// Appends a message.
 pub(super) fn write(out: &mut Vec<u8>, message: &Message) {
     if !is_everyday(message) {
-        return message.write_to_vec(out).expect("a vector takes everything");
+        return message.write_to_vec(out).expect("writing to a Vec cannot fail");
     }
     number(out, 1, message.msg_type as u64);
     number(out, 2, message.to);
@@ -82,7 +82,8 @@ fn varint(out: &mut Vec<u8>, mut n: u64) {
     out.push(n as u8);
 }
 
-/// Reads `part`, which lies in `whole`, into an empty message that shares its bytes. False if it is none.
+/// Decodes `part`, a subslice of `buffer`, into the empty `message` without copying bytes. Returns
+/// `false` if it is invalid.
 pub(super) fn read(whole: &Bytes, part: &[u8], message: &mut Message) -> bool {
     read_everyday(Fields(whole, part), message).is_some() || {
         *message = Message::default();
@@ -127,16 +128,17 @@ fn read_entry(mut fields: Fields<'_>) -> Option<Entry> {
     Some(entry)
 }
 
-/// What is left to read of a message, and the bytes in which it lies.
+/// A field reader: the underlying buffer and the unread part of the message.
 struct Fields<'a>(&'a Bytes, &'a [u8]);
 
 impl<'a> Fields<'a> {
-    /// The next field and how it is written. Those from 16 on are misread, as ones that nobody knows.
+    /// Reads the next field number and wire type. Field numbers from 16 up have multi-byte tags and
+    /// are misread as unknown fields.
     fn tag(&mut self) -> Option<(u8, u8)> {
         self.1.split_off_first().map(|tag| (tag >> 3, tag & 7))
     }
 
-    /// Up to 63 bits.
+    /// Reads a varint of up to 63 bits.
     #[inline]
     fn number(&mut self) -> Option<u64> {
         let mut n = 0;
@@ -171,7 +173,7 @@ mod tests {
 
     use super::*;
 
-    /// Of every length, and often nothing.
+    /// Generates numbers of every bit length, often zero.
     fn numbers(count: usize) -> impl Strategy<Value = Vec<u64>> {
         vec((any::<u64>(), 0u32..90).prop_map(|(n, by)| n.checked_shr(by).unwrap_or(0)), count)
     }
@@ -217,7 +219,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(2000))]
 
         #[test]
-        fn bytes_are_the_library_s_and_so_is_what_they_mean_when_damaged(
+        fn codec_matches_library_on_valid_and_corrupt_input(
             message in message(),
             damage in vec((any::<prop::sample::Index>(), any::<u8>()), 1..3),
         ) {
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_needs_no_library() {
+    fn heartbeat_uses_fast_path() {
         let msg_type = MessageType::MsgHeartbeat;
         let beat = Message { msg_type, to: 2, from: 1, term: 300, ..Message::default() };
         let bytes = Bytes::from(beat.write_to_bytes().unwrap());

@@ -8,20 +8,20 @@
 //! 16 crc32 of the body
 //! ```
 //!
-//! All numbers are little endian. The body's crc comes with the entry and is not computed here when
-//! writing; reading verifies both. A length is believed only after the header's crc agrees.
+//! All numbers are little-endian. The body CRC comes with the entry and is not recomputed on write.
+//! Reading verifies both CRCs, and trusts a length only once the header CRC matches.
 //!
-//! A header's crc starts from the salt of its segment, a number that the node draws at each boot
-//! and writes at the beginning of each segment (there in place of a term, under a crc without
-//! salt). So bytes that a client chose are no record, even if they are a copy of one: a torn value
-//! must not look as if something whole came after it. Beside the salt stands whose log it is.
+//! The header CRC is seeded with the segment's salt, a random number chosen at each boot. The first
+//! record of a segment stores the salt in its term field, along with the log's owner, under an
+//! unsalted CRC. So client data never parses as a record, even if it is a copy of one. Otherwise a
+//! torn value could appear to be followed by an intact record.
 //!
-//! Each record says how many sectors of 512 bytes before it were not known to be durable when it was
-//! written (the greatest number: nobody knows). What is bad before such a place was durable once and
-//! is damaged; behind it, sectors that a power loss tore may lie in front of whole records.
+//! Each record stores how many 512-byte sectors before it were not known to be durable when it was
+//! written (`u16::MAX` means unknown). Bad data before those sectors was once durable, so it is
+//! corruption. Within them, a power loss can leave torn sectors in front of intact records.
 //!
-//! The magic names the format. A record of another, or of a kind that is not known here, whose checksums
-//! are good is no damage: another version wrote it (see `format`).
+//! The magic string identifies the format. A record with valid checksums but an unknown format or
+//! kind is not corrupt: another version wrote it (see `format`).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use host::Chunks;
@@ -33,12 +33,13 @@ use crate::rope::{Numbers, Reader};
 
 pub(crate) const HEADER: usize = 48;
 const MAGIC: &[u8] = b"wavetank wal 3";
-/// Length of the context with which a segment begins: the magic, cluster and member.
+/// The context length of a segment's first record: magic, cluster hash and member id.
 const BEGINNING: usize = MAGIC.len() + 16;
-/// A context is a command header; anything longer is no record.
+/// The maximum length of a context (a command header). A record with a longer one is invalid.
 pub(crate) const MAX_CONTEXT: usize = 1 << 20;
 
-/// Bytes by which a buffer of records grows at least. A batch keeps its buffer alive, so it stays small.
+/// The minimum growth of a record buffer, in bytes. It is small because a batch keeps its buffer
+/// alive.
 const ROOM: usize = 1024;
 
 const ENTRY: u8 = 1;
@@ -46,20 +47,20 @@ const HARD: u8 = 2;
 const MARK: u8 = 3;
 const SEGMENT: u8 = 4;
 
-/// What a record says.
+/// A decoded WAL record.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Record {
     /// A log entry and the chain hash at it.
     Entry { group: u32, entry: Entry, chain: u64 },
-    /// Term, vote and commit of a group.
+    /// The hard state of a group: term, vote and commit index.
     Hard { group: u32, hard: HardState },
-    /// The group's snapshot up to there is durable.
+    /// The group's snapshot at `mark` is durable.
     Mark { group: u32, mark: Mark, conf: ConfState },
-    /// Begins a segment.
+    /// The first record of a segment.
     Segment { segment: u64, salt: u32, owner: Owner },
 }
 
-/// Whose log it is.
+/// The node that a log belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Owner {
     /// The cluster's hash.
@@ -111,25 +112,26 @@ fn header_crc(kind: u8, salt: u32, header: &[u8], context: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Builds the rope of one batch: headers run together, bodies stay shared.
+/// Encodes one batch as a rope. Headers are contiguous, and large bodies are shared rather than
+/// copied.
 #[derive(Default)]
 pub(crate) struct Encoder {
     flat: BytesMut,
     rope: Chunks,
     shared: u64,
     salt: u32,
-    /// Bytes in front of the batch that are not known to be durable.
+    /// The number of bytes before the batch that are not known to be durable.
     since: u64,
 }
 
-/// The unit of the distance to what is known to be durable.
+/// The unit, in bytes, in which a record stores its distance from the durable prefix.
 const SECTOR: u64 = 512;
 
-/// Shorter bodies are copied behind their header: a slice of its own costs more than the copy.
+/// Bodies up to this size are copied after their header, which is cheaper than a separate slice.
 const INLINE: usize = 256;
 
 impl Encoder {
-    /// Records for segments of this salt.
+    /// Creates an encoder for segments with the given salt.
     pub(crate) fn new(salt: u32) -> Encoder {
         Encoder { salt, ..Encoder::default() }
     }
@@ -138,12 +140,12 @@ impl Encoder {
         self.shared + self.flat.len() as u64
     }
 
-    /// So many bytes in front of what comes next are not known to be durable.
+    /// Sets the number of bytes before the next batch that are not known to be durable.
     pub(crate) fn set_since(&mut self, bytes: u64) {
         self.since = bytes;
     }
 
-    /// Salt and distance for a record that is put now.
+    /// Returns the salt and the count of possibly non-durable sectors for the next record.
     fn stamp(&self) -> (u32, u16) {
         let sectors = (self.since + self.len()).div_ceil(SECTOR);
         (self.salt, u16::try_from(sectors).unwrap_or(u16::MAX))
@@ -212,7 +214,7 @@ impl Encoder {
         self.rope.push(body);
     }
 
-    /// The rope; the encoder is empty again.
+    /// Returns the encoded batch and empties the encoder.
     pub(crate) fn finish(&mut self) -> Chunks {
         let mut rope = std::mem::take(&mut self.rope);
         rope.push(self.flat.split().freeze());
@@ -221,21 +223,21 @@ impl Encoder {
     }
 }
 
-/// Why bytes are no record that this version can use.
+/// The reason why a record cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Bad {
-    /// They are torn or damaged, or do not follow what came before.
+    /// The record is torn, corrupt, or inconsistent with earlier records.
     Damaged(&'static str),
-    /// They are whole, and of a format that is not known here.
+    /// The record is intact but has an unknown format.
     Foreign,
 }
 
-/// Reads the next record of a segment of that salt; `None` at the end of the rope.
+/// Reads the next record of a segment with the given salt. Returns `None` at the end of the rope.
 pub(crate) fn decode(reader: &mut Reader<'_>, salt: u32) -> Result<Option<Record>, Bad> {
     decode_with(reader, salt, true)
 }
 
-/// The same, and whether a body must agree with its checksum.
+/// Like `decode`, but checks the body checksum only if `verify` is set.
 pub(crate) fn decode_with(
     reader: &mut Reader<'_>,
     salt: u32,
@@ -244,7 +246,7 @@ pub(crate) fn decode_with(
     if reader.left() == 0 {
         return Ok(None);
     }
-    let header = reader.array::<HEADER>().ok_or(Bad::Damaged("a header is cut short"))?;
+    let header = reader.array::<HEADER>().ok_or(Bad::Damaged("truncated record header"))?;
     let numbers = || {
         let mut n = Numbers(&header);
         let crc = n.u32()?;
@@ -258,18 +260,18 @@ pub(crate) fn decode_with(
         Some(((crc, kind, entry_type), lengths, sum, group, mark))
     };
     let ((crc, kind, entry_type), (context_len, body_len), sum, group, mark) =
-        numbers().expect("a header has them");
+        numbers().expect("a header contains all fields");
     if context_len as usize > MAX_CONTEXT {
-        return Err(Bad::Damaged("a context is too long"));
+        return Err(Bad::Damaged("record context is too long"));
     }
     let context =
-        reader.take(u64::from(context_len)).ok_or(Bad::Damaged("a context is cut short"))?;
+        reader.take(u64::from(context_len)).ok_or(Bad::Damaged("truncated record context"))?;
     if header_crc(kind, salt, &header[4..], &context) != crc {
-        return Err(Bad::Damaged("a header's checksum is wrong"));
+        return Err(Bad::Damaged("record header checksum mismatch"));
     }
-    let body = reader.take(u64::from(body_len)).ok_or(Bad::Damaged("a body is cut short"))?;
+    let body = reader.take(u64::from(body_len)).ok_or(Bad::Damaged("truncated record body"))?;
     if verify && host::crc::of(&body) != sum {
-        return Err(Bad::Damaged("a body's checksum is wrong"));
+        return Err(Bad::Damaged("record body checksum mismatch"));
     }
     match kind {
         ENTRY => entry_record(group, mark, entry_type, context, body).map(Some),
@@ -315,9 +317,9 @@ fn entry_record(
     Ok(Record::Entry { group, entry, chain: mark.chain })
 }
 
-/// A membership in bytes: four lists with their lengths. Nobody leaves a joint one by itself.
+/// Encodes a membership as four length-prefixed lists. `auto_leave` is not supported.
 pub(crate) fn encode_conf(conf: &ConfState) -> Vec<u8> {
-    assert!(!conf.auto_leave, "a leader leaves a joint membership, and says so in the log");
+    assert!(!conf.auto_leave, "a joint configuration must be left by an explicit log entry");
     let lists = [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next];
     let mut out = Vec::with_capacity(16 + 8 * lists.iter().map(|l| l.len()).sum::<usize>());
     for list in lists {
@@ -327,7 +329,7 @@ pub(crate) fn encode_conf(conf: &ConfState) -> Vec<u8> {
     out
 }
 
-/// The membership in those bytes.
+/// Decodes the output of `encode_conf`.
 pub(crate) fn decode_conf(bytes: &[u8]) -> Option<ConfState> {
     let mut n = Numbers(bytes);
     let mut list = || {
@@ -340,7 +342,8 @@ pub(crate) fn decode_conf(bytes: &[u8]) -> Option<ConfState> {
     n.0.is_empty().then_some(conf)
 }
 
-/// Up to where a record at `at` with this header knew the segment to be durable.
+/// Returns the length of the prefix that was known to be durable when the record at offset `at` was
+/// written.
 fn known_before(at: u64, header: &[u8]) -> u64 {
     match u16::from_le_bytes([header[6], header[7]]) {
         u16::MAX => 0,
@@ -348,14 +351,14 @@ fn known_before(at: u64, header: &[u8]) -> u64 {
     }
 }
 
-/// The lengths of context and body, by a header of which nothing is verified.
+/// Returns the context and body lengths from an unverified header.
 fn lengths(header: &[u8]) -> (u64, u64) {
     let mut n = Numbers(&header[8..16]);
     (n.u32().unwrap_or(0).into(), n.u32().unwrap_or(0).into())
 }
 
-/// Up to where the segment is known to be durable, by what its records before `end` say; all of
-/// them are valid.
+/// Returns the length of the segment's durable prefix according to the records before `end`, which
+/// must all be valid.
 pub(crate) fn known_durable(rope: &Chunks, end: u64) -> u64 {
     let mut reader = Reader::new(rope);
     let mut known = 0;
@@ -371,14 +374,15 @@ pub(crate) fn known_durable(rope: &Chunks, end: u64) -> u64 {
     known
 }
 
-/// Whether what is bad at `from` was durable once, and so is damage and not the torn end of the
-/// segment: whether a whole record of this segment follows that knew it, of whatever format.
+/// Whether the bad data at `from` was once durable, and so is corruption rather than a torn tail.
+/// This holds if a later intact record of this segment, in any format, shows that offset as
+/// durable.
 pub(crate) fn was_durable(rope: &Chunks, from: u64) -> bool {
     let Ok(Some(Record::Segment { salt, .. })) = decode(&mut Reader::new(rope), 0) else {
-        // Without its salt no record can be told from bytes that a client chose. But a segment gets
-        // its name when its beginning is durable, and before that rule nothing was written to it
-        // earlier: a torn one is short, or nothing but the zeros of a file that grew before its
-        // bytes arrived.
+        // Without the salt, records cannot be distinguished from client data. But a segment is
+        // renamed only once its initial records are durable, and versions without that rule wrote
+        // nothing else to it until then. So a torn segment is either short, or all zeros because
+        // the file grew before its data was written.
         let zeros = rope.parts().all(|part| part.iter().all(|b| *b == 0));
         return rope.len() >= (HEADER + BEGINNING) as u64 && !zeros;
     };
@@ -386,7 +390,7 @@ pub(crate) fn was_durable(rope: &Chunks, from: u64) -> bool {
     (0..flat.len().saturating_sub(HEADER - 1)).any(|at| {
         let header = &flat[at..at + HEADER];
         let (context, body) = lengths(header);
-        // The beginning of a segment has no salt, and nothing is of kind 0.
+        // A segment's first record is unsalted, and no record has kind 0.
         let plausible = ![0, SEGMENT].contains(&header[4])
             && context <= MAX_CONTEXT as u64
             && context + body <= (flat.len() - at - HEADER) as u64;

@@ -1,5 +1,5 @@
-//! Round trips and damage: a flipped byte or a cut is noticed or leaves an exact prefix, never
-//! other data.
+//! Tests of round trips and corruption. A flipped byte or a truncation is detected or leaves an
+//! exact prefix, and never yields different data.
 
 use super::*;
 use crate::chain::seal;
@@ -76,7 +76,7 @@ fn read(rope: &Chunks) -> (Vec<Record>, bool) {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read(records in records()) {
+    fn records_round_trip(records in records()) {
         let (out, clean) = read(&encode(&records));
         prop_assert!(clean);
         prop_assert_eq!(out, records);
@@ -90,12 +90,12 @@ proptest! {
         let at = at.index(bytes.len());
         bytes[at] ^= flip;
         let (out, clean) = read(&Chunks::from(bytes));
-        prop_assert!(!clean, "the flip at {} went unnoticed", at);
+        prop_assert!(!clean, "the flipped byte at {} was not detected", at);
         prop_assert_eq!(&out[..], &records[..out.len()]);
     }
 
     #[test]
-    fn a_cut_leaves_a_prefix(records in records(), at in any::<prop::sample::Index>()) {
+    fn truncation_leaves_a_prefix(records in records(), at in any::<prop::sample::Index>()) {
         let bytes = encode(&records).to_bytes();
         let at = at.index(bytes.len());
         let (out, _) = read(&Chunks::from(bytes.slice(..at)));
@@ -109,14 +109,14 @@ proptest! {
     }
 
     #[test]
-    fn a_record_behind_damage_is_found(records in records()) {
-        // A batch each, as if everything before it had been known to be durable.
+    fn record_after_corruption_is_found(records in records()) {
+        // One batch per record, as if all preceding data had been known to be durable.
         let mut end = Chunks::new();
         records.chunks(1).for_each(|one| end.extend(&encode(one)));
         let begin = encode(&records[..1]);
         let whole = records.len() > 2;
         prop_assert_eq!(was_durable(&end, begin.len()), whole);
-        prop_assert!(was_durable(&flip(&begin, 1), 0), "a beginning is not torn behind its end");
+        prop_assert!(was_durable(&flip(&begin, 1), 0), "a full-length first record with a bad checksum is corrupt, not torn");
         let mut torn = begin.clone();
         torn.extend(&end.slice(begin.len(), (end.len() - begin.len()).min(47)));
         prop_assert!(!was_durable(&torn, begin.len()));
@@ -124,7 +124,7 @@ proptest! {
     }
 
     #[test]
-    fn a_record_in_a_clients_value_is_none(records in records(), salt in any::<u32>()) {
+    fn record_inside_client_value_is_ignored(records in records(), salt in any::<u32>()) {
         prop_assume!(salt != SALT);
         let begin = encode(&records[..1]);
         let mut other = Encoder::new(salt);

@@ -1,13 +1,13 @@
-//! Where batches go. The consensus loop encodes records and assigns them their place in a segment
-//! file before the writer has seen them, so a promise can name the byte up to which the file must
-//! be durable. A record that does not fit begins a new segment, so segments keep to their limit
-//! unless one record alone is larger; what stood before it is a batch of its own. Each segment begins
-//! with copies of every group's hard state and snapshot mark, so that all segments before it can be
-//! removed once their entries lie behind snapshots.
+//! Assigns batches to WAL segments. The consensus loop encodes records and assigns their file
+//! offsets before the writer sees them, so an acknowledgement can name the offset up to which the
+//! file must be durable. A record that does not fit closes the current batch and starts a new
+//! segment. A segment therefore exceeds its limit only if a single record does. Each segment starts
+//! with a copy of every group's hard state and snapshot mark, so earlier segments can be removed
+//! once snapshots cover their entries.
 //!
-//! Those copies say what was said *before* the batch that begins the segment. Its own hard state
-//! may name a commit index among its own entries: repeated in front of them it would survive a
-//! power loss that they do not, and recovery could not tell that from a lost tail.
+//! Those copies reflect the state *before* the segment's first batch. That batch's hard state may
+//! have a commit index among the batch's own entries. If it were copied in front of them, it could
+//! survive a power loss that they do not, and recovery could not distinguish that from a lost tail.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,49 +17,49 @@ use raft::eraftpb::{ConfState, Entry, HardState};
 use super::codec::{Encoder, HEADER, Owner, encode_conf};
 use crate::log::{Mark, Place};
 
-/// When a batch is to be synced.
+/// When a batch must be fsynced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sync {
-    /// With the next that is.
+    /// Together with the next batch that needs an fsync.
     Later,
-    /// When entries are.
+    /// On the regular fsync schedule for entries.
     Cycle,
-    /// At once: it says whom this node votes for, or what replaces the log.
+    /// Immediately, because the batch records a vote or a snapshot that replaces the log.
     Now,
 }
 
-/// What the writer does, in order.
+/// A job for the WAL writer. Jobs run in order.
 pub(crate) enum Job {
     /// Appends one batch at exactly this offset.
     Append { segment: u64, offset: u64, data: Chunks, seq: u64, sync: Sync },
-    /// Syncs the current segment and begins the next one with these bytes.
+    /// Fsyncs the current segment and starts the next one with `data`.
     Roll { segment: u64, data: Chunks },
     /// Removes segments, oldest first.
     Remove { segments: Vec<u64> },
 }
 
-/// A segment on disk, as far as removal is concerned.
+/// The metadata that decides when a segment can be removed.
 pub(crate) struct Segment {
     pub(crate) number: u64,
     pub(crate) bytes: u64,
-    /// Per group the greatest entry index that was ever written to it.
+    /// The highest entry index ever written to this segment, per group.
     pub(crate) last: BTreeMap<u32, u64>,
 }
 
-/// What a segment's beginning repeats for each group.
+/// The per-group state that is copied to the start of each segment.
 #[derive(Clone, Default)]
 pub(crate) struct Carried {
     pub(crate) hard: HardState,
     pub(crate) mark: Option<(Mark, ConfState)>,
 }
 
-/// What the batch being built says of a group beside its entries.
+/// A hard state or snapshot mark in the current batch.
 enum Said {
     Hard(HardState),
     Mark(Mark, ConfState),
 }
 
-/// A segment that was begun, for the facts.
+/// A newly started segment, for the `WalRolled` event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) segment: u64,
@@ -67,12 +67,12 @@ pub(crate) struct Change {
     pub(crate) bytes: u64,
 }
 
-/// The layout of the log.
+/// Tracks the WAL's segments and builds the current batch.
 pub(crate) struct Layout {
     limit: u64,
     segments: VecDeque<Segment>,
     carried: BTreeMap<u32, Carried>,
-    /// What `carried` learns when the batch has its place.
+    /// Updates to apply to `carried` when the batch is closed.
     said: Vec<(u32, Said)>,
     salt: u32,
     owner: Owner,
@@ -80,20 +80,20 @@ pub(crate) struct Layout {
     /// The group and index of the batch's last entry.
     last: Option<(u32, u64)>,
     seq: u64,
-    /// Batches that are not known to be durable: number, bytes, and when it is synced; and the sum
-    /// of their bytes.
+    /// The batches not known to be durable, as (number, bytes, fsync mode), and their total size.
     flying: VecDeque<(u64, u64, Sync)>,
     flying_bytes: u64,
-    /// Whether this boot has begun a segment.
+    /// Whether a segment has been started since boot.
     has_own: bool,
-    /// Segments that were begun and not yet stated.
+    /// New segments for which no event has been emitted yet.
     pub(crate) begun: Vec<Change>,
     /// Jobs not yet handed to the writer.
     pub(crate) jobs: Vec<Job>,
 }
 
 impl Layout {
-    /// Continues after what recovery found; new segments bear that salt and that owner.
+    /// Creates a layout that continues after the recovered segments. New segments use `salt` and
+    /// `owner`.
     pub(crate) fn new(
         limit: u64,
         segments: VecDeque<Segment>,
@@ -119,17 +119,17 @@ impl Layout {
         }
     }
 
-    /// The last batch that was assigned a place.
+    /// The sequence number of the last closed batch.
     pub(crate) fn seq(&self) -> u64 {
         self.seq
     }
 
-    /// The segments there are.
+    /// The numbers of all segments.
     pub(crate) fn segments(&self) -> Vec<u64> {
         self.segments.iter().map(|s| s.number).collect()
     }
 
-    /// Adds an entry to the batch, and says where it ends.
+    /// Adds an entry to the batch and returns its end position.
     pub(crate) fn entry(&mut self, group: u32, entry: &Entry, chain: u64) -> Place {
         self.make_room((entry.context.len() + entry.data.len()) as u64);
         self.encoder.entry(group, entry, chain);
@@ -150,8 +150,8 @@ impl Layout {
         self.said.push((group, Said::Mark(mark, conf.clone())));
     }
 
-    /// Begins a segment if this boot has none yet, or if a record with so many bytes behind its header
-    /// does not fit into the current one. One without entries takes any record.
+    /// Starts a segment if none has been started since boot, or if a record with `len` bytes after
+    /// its header does not fit into the current one. A segment without entries accepts any record.
     fn make_room(&mut self, len: u64) {
         let limit = self.limit;
         let batch = self.encoder.len();
@@ -163,16 +163,16 @@ impl Layout {
             return;
         }
         if batch > 0 {
-            // The writer syncs a segment before it begins the next one.
+            // The writer fsyncs a segment before it starts the next one.
             self.close_batch(Sync::Later);
         }
         self.roll();
     }
 
-    /// Ends the batch, and gives it a number.
+    /// Closes the batch, assigns its sequence number and queues it for the writer.
     pub(crate) fn close_batch(&mut self, sync: Sync) {
         let len = self.encoder.len();
-        assert!(len > 0, "an empty batch has nothing to wait for");
+        assert!(len > 0, "cannot close an empty batch");
         let data = self.encoder.finish();
         for (group, said) in self.said.drain(..) {
             let carried = self.carried.entry(group).or_default();
@@ -196,8 +196,8 @@ impl Layout {
         self.jobs.push(Job::Append { segment: number, offset, data, seq: self.seq, sync });
     }
 
-    /// The writer is through with all batches up to that one. Durable are those up to the last of them
-    /// that was to be synced.
+    /// Records that the writer has finished all batches up to `seq`. They are durable up to the
+    /// last one that required an fsync.
     pub(crate) fn persisted(&mut self, seq: u64) {
         let synced =
             self.flying.iter().rfind(|(number, _, sync)| *sync > Sync::Later && *number <= seq);
@@ -227,8 +227,8 @@ impl Layout {
         self.begun.push(Change { segment: number, segments, bytes });
     }
 
-    /// Removes the oldest segments whose entries all lie behind their groups' durable snapshots.
-    /// Yields the oldest that stays and the bytes that go.
+    /// Removes the oldest segments whose entries are all covered by their groups' durable
+    /// snapshots. Returns the oldest remaining segment and the number of bytes removed.
     pub(crate) fn compact(&mut self, durable: impl Fn(u32) -> u64) -> Option<(u64, u64)> {
         let mut gone = Vec::new();
         let mut bytes = 0;
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_segment_rolls_and_old_ones_go_with_the_snapshot() {
+    fn full_segment_rolls_and_snapshot_removes_old_ones() {
         let mut layout = Layout::new(1000, VecDeque::new(), BTreeMap::new(), 5, Owner::default());
         let mut rolled = 0;
         for index in 1..=10 {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_begins_with_what_was_said_before_its_first_batch() {
+    fn segment_starts_with_state_from_before_its_first_batch() {
         let mut layout = Layout::new(1000, VecDeque::new(), BTreeMap::new(), 5, Owner::default());
         for commit in 1..=2 {
             let hard = HardState { commit, ..HardState::default() };
@@ -302,15 +302,15 @@ mod tests {
                 _ => None,
             }
         });
-        // Neither entry leaves room for the hard state behind it.
+        // Neither entry leaves room for the hard state after it.
         assert_eq!(commits.collect::<Vec<_>>(), [None, None, Some(1)]);
     }
 
     proptest! {
-        /// Whatever is put into batches, the jobs carry it in order, entries end where it was said, and
-        /// a segment is larger than its limit only with one entry that is too large alone.
+        /// For any batches: the jobs preserve their order, entries end at the reported positions,
+        /// and a segment exceeds its limit only if it holds a single oversized entry.
         #[test]
-        fn segments_keep_to_their_limit(
+        fn segments_respect_size_limit(
             batches in prop::collection::vec(prop::collection::vec(0usize..1300, 1..9), 1..9),
         ) {
             let mut layout =
@@ -333,7 +333,7 @@ mod tests {
                 match job {
                     Job::Roll { segment, data } => drop(files.insert(*segment, data.clone())),
                     Job::Append { segment, offset, data, .. } => {
-                        let file = files.get_mut(segment).expect("begun");
+                        let file = files.get_mut(segment).expect("the segment was started");
                         prop_assert_eq!(file.len(), *offset);
                         file.extend(data);
                     }

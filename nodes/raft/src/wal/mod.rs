@@ -1,7 +1,7 @@
-//! The write-ahead log that all groups of a node share. `codec` is the format of records, `layout`
-//! decides in the consensus loop where each batch goes, `writer` is the task that appends and
-//! syncs, `recover` reads the segments back at boot. One append and one sync serve everything that
-//! waits.
+//! The write-ahead log (WAL), shared by all groups of a node. `codec` defines the record format,
+//! `layout` assigns each batch its position in the consensus loop, `writer` is the task that
+//! appends and fsyncs, and `recover` reads the segments at boot. All pending batches share one
+//! append and one fsync.
 
 pub(crate) mod codec;
 pub(crate) mod layout;
@@ -10,7 +10,7 @@ pub(crate) mod writer;
 
 use host::Class;
 
-/// Class word of all writes and syncs of the log.
+/// The I/O class of all WAL writes and fsyncs.
 pub(crate) const WAL: Class = Class("wal");
-/// The name of a segment whose beginning is not durable yet.
+/// The temporary name of a new segment until its initial records are durable.
 pub(crate) const BEGUN: &str = "wal/new";

@@ -1,13 +1,13 @@
-//! Reading the log back at boot. Segments are read in order; a later entry at an index truncates
-//! what lay there and after. Bytes at the end of the last segment that are no record are what a
-//! power loss leaves of an unsynced append: they are cut, with whole records behind them unless one
-//! knew that they had been durable. Anything else that does not read is damage of what was once
-//! durable, and the node refuses to start rather than forget what it promised.
+//! WAL recovery at boot. Segments are read in order, and a later entry at an index truncates the
+//! log from that index. Invalid bytes at the end of the last segment are the remains of an append
+//! that was not fsynced before a power loss. They are truncated along with any intact records after
+//! them, unless such a record shows that they were durable. Any other unreadable data is corruption
+//! of durable data, and the node refuses to start rather than lose votes or acknowledged entries.
 //!
-//! What the page cache holds after a process crash need not be durable, so the last segment goes
+//! After a process crash, data in the page cache may not be durable. So the last segment goes
 //! through `File::make_durable`, which never overwrites bytes that an fsync acknowledged. Each boot
-//! begins a segment of its own, because the copies of hard states at the beginning of the last one
-//! may be incomplete without showing it.
+//! starts a new segment, because the hard state copies at the start of the last one may be
+//! undetectably incomplete.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -25,24 +25,24 @@ use crate::log::{LogStore, Mark, Place, Slot};
 use crate::plants::Plants;
 use crate::rope::Reader;
 
-/// What the disk remembers.
+/// The state recovered from disk.
 pub(crate) struct Recovered {
     pub(crate) layout: Layout,
     pub(crate) logs: BTreeMap<u32, LogStore>,
-    /// Segment, offset and length of a tail that was cut.
+    /// The segment, offset and length of the truncated tail, if any.
     pub(crate) cut: Option<(u64, u64, u64)>,
 }
 
-/// One group while its records are read.
+/// The state of one group during replay.
 #[derive(Default)]
 struct Replay {
-    /// The position before the first slot; its term is unknown if the log begins in the middle.
+    /// The position before the first slot. It is unknown if the log starts in the middle.
     before: Option<Mark>,
     first: u64,
     slots: VecDeque<Slot>,
     hard: HardState,
     mark: Option<(Mark, ConfState)>,
-    /// Planted: entries that lay behind one that was replaced.
+    /// For the injected bug `replaced_end_returns`: the entries that followed an overwritten entry.
     replaced: Option<VecDeque<Slot>>,
 }
 
@@ -59,7 +59,7 @@ impl Replay {
         let continues = self.first > 0 && index >= self.first && index <= self.last() + 1;
         if !continues {
             if self.first > 0 && index > self.last() && !self.slots.is_empty() {
-                return Err(Bad::Damaged("an entry leaves a gap"));
+                return Err(Bad::Damaged("gap in the entry indices"));
             }
             self.slots.clear();
             (self.before, self.first) = (None, index);
@@ -71,13 +71,14 @@ impl Replay {
             None => self.before.map(|m| m.chain),
         };
         if before.is_some_and(|before| chain_entry(before, &slot.entry) != slot.chain) {
-            return Err(Bad::Damaged("an entry does not continue the chain"));
+            return Err(Bad::Damaged("entry does not match the hash chain"));
         }
         self.slots.push_back(slot);
         Ok(())
     }
 
-    /// Planted: an entry takes its own place alone, as in a log that is a map from indices.
+    /// Injected bug: keeps the entries after `index`, so that an entry overwrites only its own
+    /// index, as if the log were a map.
     fn spare_behind(&mut self, index: u64) {
         let Some(replaced) = &mut self.replaced else { return };
         replaced.retain(|slot| slot.entry.index > index);
@@ -129,12 +130,12 @@ impl Replay {
         }
         let mut hard = self.hard;
         hard.commit = hard.commit.max(mark.index).max(log.committed_by_changes());
-        // A commit index is written behind its entries, into their segment or, once that is
-        // durable, a later one, and what a power loss leaves of a file is a prefix: the index
-        // cannot survive without them. To lower it would hide that a committed tail is lost.
+        // A commit index is written after its entries, either to their segment or, once that is
+        // durable, to a later one. A power loss leaves a prefix of a file, so the index cannot
+        // survive without the entries. Lowering it would hide the loss of committed entries.
         if hard.commit > log.last() {
             return Err(format!(
-                "it is known to be committed up to {}, but ends at {}",
+                "the commit index is {}, but the log ends at {}",
                 hard.commit,
                 log.last()
             ));
@@ -156,8 +157,8 @@ fn refused(segment: u64, offset: u64, bad: &Bad) -> io::Error {
     }
 }
 
-/// Numbers of the segments: those left behind, and those that belong together, which is the last
-/// unbroken run. A removal that a power loss undid may have left older ones behind.
+/// Returns the numbers of the stale segments and of the live ones. The live segments are the last
+/// consecutive run. Stale ones remain if a power loss undid their removal.
 async fn segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
     let mut numbers = Vec::new();
     for name in disk.list("wal/").await? {
@@ -167,7 +168,7 @@ async fn segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
         let digits = name.strip_prefix("wal/").unwrap_or(&name);
         let number = digits.parse::<u64>().ok().filter(|n| *n > 0 && wal_file(*n) == name);
         numbers.push(number.ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, format!("{name} is no log segment"))
+            io::Error::new(io::ErrorKind::InvalidData, format!("{name} is not a log segment"))
         })?);
     }
     numbers.sort_unstable();
@@ -176,30 +177,32 @@ async fn segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
     Ok((numbers, run))
 }
 
-/// A log of somebody else is refused before anything in its folder is changed: a node that went on
-/// with it would break what another has promised.
+/// Rejects another node's log before anything in its directory is changed. Using it would violate
+/// that node's votes and acknowledgements.
 fn check_owner(theirs: Owner, own: Owner) -> io::Result<()> {
     let of = theirs.member;
     let here = own.member;
     let text = match (theirs.cluster == own.cluster, of == here) {
         (true, true) => return Ok(()),
-        // Far more often the same node with a longer list than a namesake elsewhere.
+        // This is far more likely the same node with a longer member list than a node with the same
+        // id in another cluster.
         (false, true) => format!(
-            "the log in this folder was made by n{of} with another list of members, or of voters, \
-             than it is given now"
+            "the log in this directory was created by n{of} with a different list of members or \
+             voters than is configured now"
         ),
         (same, false) => {
             let whose = if same { "this" } else { "another" };
             format!(
-                "the log in this folder belongs to n{of} of {whose} cluster, and this is n{here}"
+                "the log in this directory belongs to n{of} of {whose} cluster, but this node is \
+                 n{here}"
             )
         }
     };
     Err(io::Error::new(io::ErrorKind::InvalidInput, text))
 }
 
-/// Reads all segments. `fresh` is the membership of a group that nothing is known of; `salt` and
-/// `owner` are what segments of this boot will bear. Needs no room on the disk.
+/// Reads all segments. `initial_conf` is the membership of a group with no stored state. New
+/// segments will use `salt` and `owner`. Needs no free disk space.
 pub(crate) async fn recover(
     disk: &Disk,
     limit: u64,
@@ -239,7 +242,7 @@ pub(crate) async fn recover(
         }
         if segment.bytes == 0 {
             if !ends {
-                return Err(damaged(*number, 0, "it is empty, and others follow it"));
+                return Err(damaged(*number, 0, "the segment is empty but is not the last one"));
             }
             disk.remove(&wal_file(*number)).await?;
             continue;
@@ -249,7 +252,7 @@ pub(crate) async fn recover(
         }
         found.push_back(segment);
         if ends {
-            // Nothing follows, but for a defect.
+            // Later segments exist here only with an injected bug.
             remove_all(disk, &numbers[at + 1..]).await?;
             break;
         }
@@ -261,12 +264,12 @@ pub(crate) async fn recover(
     let finish = |(group, replay): (u32, Replay)| match replay.finish(fresh) {
         Ok(log) => Ok((group, log)),
         Err(why) => {
-            let text = format!("the log of group {group}: {why}");
+            let text = format!("cannot recover the log of group {group}: {why}");
             Err(io::Error::new(io::ErrorKind::InvalidData, text))
         }
     };
     let logs = replay.into_iter().map(finish).collect::<io::Result<_>>()?;
-    // Not before all that remains is known to do without them.
+    // Remove stale segments only after recovery has succeeded without them.
     remove_all(disk, &stale).await?;
     Ok(Recovered { layout: Layout::new(limit, found, carried, salt, owner), logs, cut })
 }
@@ -299,7 +302,8 @@ async fn make_durable(
     disk.sync_dir().await
 }
 
-/// Replays one segment; on damage says where and why, and what came before it has been replayed.
+/// Replays one segment. On a bad record, returns its offset and the error; all earlier records have
+/// been replayed.
 fn read_segment(
     rope: &Chunks,
     verify: bool,
@@ -316,12 +320,14 @@ fn read_segment(
         };
         let begins = matches!(record, Record::Segment { .. });
         if begins != (offset == 0) {
-            return Err(at(Bad::Damaged("a segment begins with its header, and only there")));
+            return Err(at(Bad::Damaged("the segment header is missing or misplaced")));
         }
         match record {
             Record::Segment { segment: number, salt: theirs, .. } => {
                 if number != segment.number {
-                    return Err(at(Bad::Damaged("the segment bears another number")));
+                    return Err(at(Bad::Damaged(
+                        "the segment number does not match the file name",
+                    )));
                 }
                 salt = theirs;
             }
@@ -335,7 +341,7 @@ fn read_segment(
             Record::Hard { group, hard } => {
                 let known = &mut replay.entry(group).or_default().hard;
                 if hard.term < known.term {
-                    return Err(at(Bad::Damaged("a term falls")));
+                    return Err(at(Bad::Damaged("the term decreases")));
                 }
                 *known = hard;
             }

@@ -1,4 +1,4 @@
-//! Replay rules, without a disk: truncation by later entries, snapshots, and logs that begin in the
+//! Tests of replay and recovery: truncation by later entries, snapshots, and logs that start in the
 //! middle.
 
 use super::super::codec::Encoder;
@@ -40,7 +40,7 @@ fn a_later_entry_truncates() {
 }
 
 #[test]
-fn a_gap_or_a_broken_chain_is_damage() {
+fn gap_or_broken_hash_chain_is_corruption() {
     let all = slots(1, 5, 1, GENESIS);
     let mut replay = replayed(all[..2].to_vec());
     assert!(replay.entry(all[4].clone()).is_err());
@@ -75,7 +75,7 @@ fn an_installed_snapshot_replaces_the_log() {
 }
 
 #[test]
-fn a_segment_reads_up_to_its_damage() {
+fn segment_is_read_up_to_first_bad_record() {
     let mut encoder = Encoder::default();
     encoder.segment(1, Owner::default());
     let all = slots(1, 3, 1, GENESIS);
@@ -86,7 +86,7 @@ fn a_segment_reads_up_to_its_damage() {
         let mut replay = BTreeMap::new();
         let out = read_segment(&whole.slice(0, cut), true, &mut segment, &mut replay);
         let ends = [0, 78, 126, 174, 222];
-        assert_eq!(out.is_ok(), ends.contains(&cut), "cut at {cut}");
+        assert_eq!(out.is_ok(), ends.contains(&cut), "truncated at {cut}");
         if let Err((offset, _)) = out {
             assert_eq!(Some(&offset), ends.iter().rev().find(|e| **e <= cut));
         }
@@ -94,7 +94,7 @@ fn a_segment_reads_up_to_its_damage() {
 }
 
 #[test]
-fn a_log_of_which_nothing_is_known_begins_at_the_beginning() {
+fn empty_log_starts_at_index_one() {
     let log = Replay::default().finish(&ConfState::default()).unwrap();
     assert_eq!((log.first(), log.last(), log.mark(0)), (1, 0, Some(Mark::START)));
 }
@@ -107,11 +107,11 @@ fn a_commit_index_without_its_entries_is_a_lost_tail() {
     let mut replay = replayed(slots(1, 5, 1, GENESIS));
     replay.hard.commit = 6;
     let why = replay.finish(&ConfState::default()).err().unwrap();
-    assert_eq!(why, "it is known to be committed up to 6, but ends at 5");
+    assert_eq!(why, "the commit index is 6, but the log ends at 5");
 }
 
 #[test]
-fn a_change_of_members_says_that_the_one_before_is_committed() {
+fn membership_change_implies_previous_one_is_committed() {
     let changes = |at: &[u64]| {
         let mut slots = slots(1, 9, 1, GENESIS);
         for slot in slots.iter_mut().filter(|s| at.contains(&s.entry.index)) {
@@ -133,7 +133,7 @@ fn boot(machine: &TestMachine, owner: Owner) -> Option<io::Result<Recovered>> {
     at_once(async { recover(&disk, 1000, &[1], &fresh, (9, owner), Plants::default()).await })
 }
 
-/// A segment that begins with these hard states and holds these entries.
+/// Encodes a segment with one hard state and the given entries.
 fn segment(number: u64, commit: u64, slots: &[Slot]) -> Vec<u8> {
     let mut encoder = Encoder::new(5);
     encoder.segment(number, OWNER);
@@ -142,7 +142,8 @@ fn segment(number: u64, commit: u64, slots: &[Slot]) -> Vec<u8> {
     encoder.finish().to_bytes().to_vec()
 }
 
-/// Folders as power losses leave them, each with the last index that must be found.
+/// Returns WAL directories as a power loss can leave them, each with the last index that must be
+/// recovered.
 fn folders() -> Vec<(&'static str, u64, TestMachine)> {
     let all = slots(1, 9, 2, GENESIS);
     let one = segment(1, 0, &all[..4]);
@@ -154,12 +155,12 @@ fn folders() -> Vec<(&'static str, u64, TestMachine)> {
         machine
     };
     vec![
-        ("whole", 8, folder(&[(1, &one), (2, &two)])),
+        ("intact", 8, folder(&[(1, &one), (2, &two)])),
         ("a torn tail", 7, folder(&[(1, &one), (2, &two[..two.len() - 5])])),
-        ("a torn beginning", 8, folder(&[(1, &one), (2, &two), (3, &three[..60])])),
-        ("an empty end", 8, folder(&[(1, &one), (2, &two), (3, &[])])),
-        ("left behind and torn", 9, {
-            // What lies before the gap was removed once; a power loss brought it back.
+        ("a torn segment header", 8, folder(&[(1, &one), (2, &two), (3, &three[..60])])),
+        ("an empty last segment", 8, folder(&[(1, &one), (2, &two), (3, &[])])),
+        ("a stale segment and a torn tail", 9, {
+            // The segment before the gap was removed, but a power loss undid the removal.
             let torn = [&segment(8, 4, &all[4..])[..], &[9; 20]].concat();
             folder(&[(2, &two), (7, &segment(7, 0, &all[..4])), (8, &torn)])
         }),
@@ -173,7 +174,7 @@ fn state(found: &Recovered) -> impl PartialEq + std::fmt::Debug + use<> {
 }
 
 #[test]
-fn a_recovery_that_stops_anywhere_is_made_good_by_the_next() {
+fn recovery_interrupted_at_any_point_can_be_repeated() {
     for (what, last, folder) in folders() {
         let expected = boot(&folder.after(false), OWNER).unwrap().unwrap();
         assert_eq!(expected.logs[&1].last(), last, "{what}");
@@ -185,7 +186,7 @@ fn a_recovery_that_stops_anywhere_is_made_good_by_the_next() {
                 let after = stopped.after(power_loss);
                 let again = boot(&after, OWNER).unwrap().unwrap();
                 assert_eq!(state(&again), state(&expected), "{what}, after {budget} operations");
-                // What it built on is durable, so it is the same once more.
+                // The recovered state is durable, so it survives another power loss.
                 let last = boot(&after.after(true), OWNER).unwrap().unwrap();
                 assert_eq!(state(&last), state(&expected), "{what}, once more");
                 budget += 1;
@@ -199,7 +200,7 @@ fn a_recovery_that_stops_anywhere_is_made_good_by_the_next() {
 }
 
 #[test]
-fn a_log_belongs_to_a_member_of_a_cluster() {
+fn log_of_another_node_is_rejected() {
     let refused = |owner| {
         let folder = folders().pop().expect("some").2;
         let before = folder.files();
@@ -209,20 +210,20 @@ fn a_log_belongs_to_a_member_of_a_cluster() {
     };
     assert_eq!(
         refused(Owner { cluster: 78, member: 2 }),
-        "the log in this folder belongs to n1 of another cluster, and this is n2"
+        "the log in this directory belongs to n1 of another cluster, but this node is n2"
     );
     assert_eq!(
         refused(Owner { cluster: 77, member: 2 }),
-        "the log in this folder belongs to n1 of this cluster, and this is n2"
+        "the log in this directory belongs to n1 of this cluster, but this node is n2"
     );
     assert_eq!(
         refused(Owner { cluster: 78, member: 1 }),
-        "the log in this folder was made by n1 with another list of members, or of voters, than \
-         it is given now"
+        "the log in this directory was created by n1 with a different list of members or voters \
+         than is configured now"
     );
 }
 
-/// The record at `at`, changed and whole again, as a segment of that salt has it.
+/// Applies `change` to the record at offset `at` and recomputes its header CRC with `salt`.
 fn changed(bytes: &mut [u8], at: usize, salt: u32, change: impl FnOnce(&mut [u8])) {
     let context = u32::from_le_bytes(bytes[at + 8..at + 12].try_into().unwrap()) as usize;
     let record = &mut bytes[at..at + 48 + context];
@@ -233,7 +234,7 @@ fn changed(bytes: &mut [u8], at: usize, salt: u32, change: impl FnOnce(&mut [u8]
 }
 
 #[test]
-fn what_another_version_wrote_is_refused_by_name_and_left_as_it_is() {
+fn record_from_another_version_is_reported_and_left_unchanged() {
     let all = slots(1, 9, 2, GENESIS);
     let one = segment(1, 0, &all[..4]);
     let two = segment(2, 4, &all[4..8]);
@@ -271,7 +272,7 @@ fn what_another_version_wrote_is_refused_by_name_and_left_as_it_is() {
 }
 
 #[test]
-fn damage_before_a_record_of_another_version_is_no_torn_end() {
+fn corruption_before_record_from_another_version_is_not_a_torn_tail() {
     let (mut bytes, ends) = stamped(0);
     bytes[ends[2] - 300..ends[2] - 100].fill(0);
     for at in &ends[2..5] {
@@ -282,7 +283,7 @@ fn damage_before_a_record_of_another_version_is_no_torn_end() {
 }
 
 #[test]
-fn damage_in_the_middle_is_refused_and_left_as_it_is() {
+fn corruption_in_the_middle_is_rejected_and_left_unchanged() {
     let all = slots(1, 9, 2, GENESIS);
     let mut one = segment(1, 0, &all[..4]);
     let two = segment(2, 4, &all[4..8]);
@@ -298,7 +299,7 @@ fn damage_in_the_middle_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn a_segment_that_is_missing_or_empty_is_refused_and_nothing_is_removed() {
+fn missing_or_empty_segment_is_rejected_and_nothing_is_removed() {
     let all = slots(1, 9, 2, GENESIS);
     let one = segment(1, 0, &all[..4]);
     let three = segment(3, 8, &all[8..]);
@@ -313,7 +314,8 @@ fn a_segment_that_is_missing_or_empty_is_refused_and_nothing_is_removed() {
     }
 }
 
-/// A batch of one entry, stamped as if so many bytes before it were not known to be durable.
+/// Encodes a batch of one entry, as if the preceding `unsynced_bytes` bytes were not known to be
+/// durable.
 fn batch(slot: &Slot, since: u64) -> Vec<u8> {
     let mut encoder = Encoder::new(5);
     encoder.set_since(since);
@@ -321,8 +323,8 @@ fn batch(slot: &Slot, since: u64) -> Vec<u8> {
     encoder.finish().to_bytes().to_vec()
 }
 
-/// Entries of 600 bytes in one segment, each in a batch of its own that knows all but so many of the
-/// batches before it to be durable.
+/// Encodes a segment of 600-byte entries, one per batch. Each batch records all but the last
+/// `unsynced_batches` batches before it as durable.
 fn stamped(unsure: u64) -> (Vec<u8>, Vec<usize>) {
     let mut bytes = segment(1, 0, &[]);
     let mut ends = Vec::new();
@@ -347,21 +349,22 @@ fn on_disk(bytes: &[u8]) -> TestMachine {
 }
 
 #[test]
-fn a_hole_is_damage_only_where_a_later_record_knew_it_to_be_durable() {
+fn hole_is_corruption_only_if_later_record_shows_it_durable() {
     for unsure in [1, 2] {
         let (whole, ends) = stamped(unsure as u64);
         for bad in 0..6 {
             let mut bytes = whole.clone();
             bytes[ends[bad] - 300..ends[bad] - 100].fill(0);
             let found = boot(&on_disk(&bytes), OWNER).unwrap();
-            // Distances are rounded up to sectors, so a little less is known than there was.
+            // Distances are rounded up to sectors, so the recorded durable prefix is slightly too
+            // short.
             if bad + unsure + 1 < 6 {
-                assert!(found.is_err(), "{bad} with {unsure} unsure");
+                assert!(found.is_err(), "hole in batch {bad}, with {unsure} unsynced");
             } else if bad + unsure >= 6 {
                 assert_eq!(
                     found.unwrap().logs[&1].last(),
                     bad as u64,
-                    "{bad} with {unsure} unsure"
+                    "hole in batch {bad}, with {unsure} unsynced"
                 );
             }
         }
@@ -380,7 +383,7 @@ fn recovery_overwrites_no_durable_byte() {
 }
 
 #[test]
-fn a_segment_that_was_not_finished_has_no_name() {
+fn unfinished_segment_is_ignored() {
     let (bytes, _) = stamped(1);
     let machine = on_disk(&bytes);
     machine.put(crate::wal::BEGUN, &[3; 100]);

@@ -1,19 +1,20 @@
-//! The task that writes the log. It takes everything that waits, appends it in as few writes as
-//! possible, syncs once if anything needs it, and reports the last batch that is through: group
-//! commit over all groups and over everything that arrived during the previous sync. An error of
-//! the disk ends the node: after a failed sync nobody can know what the file holds.
+//! The WAL writer task. It takes all pending jobs, appends them in as few writes as possible,
+//! fsyncs once if needed, and reports the last completed batch. This is group commit across all
+//! groups and all batches that arrived during the previous fsync. A disk error stops the node,
+//! because the file's contents are unknown after a failed fsync.
 //!
-//! With a cycle everything is written as it comes, and synced at the cycle's times. Where nobody waits
-//! for that, as in DotNext's log, the sync runs beside what is written meanwhile; a vote still waits
-//! for its own.
+//! With an fsync interval, batches are written on arrival and fsynced periodically. If
+//! acknowledgements do not wait for the fsync, as in DotNext's log, it runs concurrently with later
+//! writes. A vote still waits for its own fsync.
 //!
-//! Its calls hold the thread, as plain system calls do: on a thread of its own nobody notices, on
-//! the consensus thread a slow sync silences heartbeats.
+//! Disk calls block the thread, like ordinary syscalls. This is harmless on a dedicated thread, but
+//! on the consensus thread a slow fsync stops heartbeats.
 //!
-//! A disk without room is waited for, at the same offset, for an append that fails appends nothing.
-//! Meanwhile segments that a snapshot made superfluous go first, whatever waits before them. But a
-//! snapshot needs room too: a log that has filled its disk alone waits for its operator. If that
-//! takes longer than an election, the loop is told, and keeps nobody waiting for an answer.
+//! If the disk is full, the writer retries at the same offset, since a failed append writes
+//! nothing. Meanwhile it removes segments superseded by a snapshot ahead of other jobs. A snapshot
+//! needs space too, so a log that fills the disk by itself needs an operator. If the wait lasts
+//! longer than an election, the writer notifies the consensus loop, which then stops keeping
+//! requests waiting.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -32,7 +33,7 @@ use crate::plants::Plants;
 
 /// Pause between two attempts to write to a full disk.
 const ROOM_PAUSE: Duration = Duration::from_millis(50);
-/// Kept segments whose files stay open; further ones are opened for each sync.
+/// The maximum number of retained segments whose files stay open. Others are opened for each fsync.
 const KEPT_OPEN: usize = 256;
 
 /// The segment that is open for appending.
@@ -42,29 +43,29 @@ struct Open {
     len: u64,
 }
 
-/// When a batch that is no vote counts as held.
+/// When a batch other than a vote counts as stored and can be acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Acks {
-    /// Once it is synced.
+    /// Once it is fsynced.
     Synced,
     /// Once it is written.
     Written,
 }
 
-/// When the log is synced, and who waits for it.
+/// When the log is fsynced, and whether acknowledgements wait for it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cycle {
-    /// Between two syncs; 0: as soon as there is something.
+    /// The time between fsyncs; zero means as soon as there is data.
     pub(crate) interval: Duration,
     pub(crate) acks: Acks,
-    /// Whether batches that wait share a sync.
+    /// Whether pending batches share one fsync.
     pub(crate) shared: bool,
 }
 
-/// A sync that nobody waits for: the last batch that it covers, and its outcome.
+/// A background fsync: the last batch that it covers, and its future.
 type Flushing = (u64, Pin<Box<dyn Future<Output = io::Result<()>> + Send>>);
 
-/// A piece of a round's work, which is done or not.
+/// A unit of disk work, which is retried as a whole if it fails.
 enum Step {
     Append(Chunks),
     Begin { segment: u64, data: Chunks },
@@ -77,40 +78,39 @@ pub(crate) struct Writer {
     host: Host,
     thread: Thread,
     cycle: Cycle,
-    /// From when on cycles count.
+    /// The time from which fsync intervals are counted.
     boot: Mono,
-    /// When a sync is due that is owed.
+    /// The time when the next fsync is due, if one is needed.
     owed: Option<Mono>,
     flushing: Option<Flushing>,
-    /// The last batch that was written, the last that was reported durable, and the last that was
-    /// reported at all.
+    /// The last batch written, the last reported as durable, and the last reported in any way.
     through: u64,
     durable: u64,
     reported: u64,
-    /// How long to wait for room before the loop is told.
+    /// How long to wait for disk space before notifying the consensus loop.
     patience: Duration,
     open: Option<Open>,
-    /// Segments that every flush syncs beside the open one, with their files as far as those are
-    /// open; `None` if a flush syncs only what it wrote.
+    /// The segments that every flush fsyncs in addition to the current one, with their files if
+    /// open. `None` if a flush fsyncs only the current segment.
     kept: Option<BTreeMap<u64, Option<File>>>,
     steps: VecDeque<Step>,
-    /// Jobs that came while the disk was full, or that are to have a sync of their own.
+    /// Jobs that arrived while the disk was full, or that need their own fsync.
     later: Vec<Job>,
     jobs: Mailbox<Job>,
     inbox: Mailbox<Input>,
-    /// A planted defect: a sync that failed is taken for one that did not.
+    /// Injected bug: a failed fsync is treated as successful.
     ignores_errors: bool,
 }
 
-/// A sync that failed is never tried again, for lack of room no more than for any other reason: the
-/// next one would report a success that is none.
+/// Wraps an fsync error so that it is never retried, even if the disk is full. A retry would
+/// falsely report success.
 fn unsynced(error: io::Error) -> io::Error {
-    io::Error::other(format!("a sync failed: {error}"))
+    io::Error::other(format!("fsync failed: {error}"))
 }
 
 impl Writer {
-    /// A writer that has no segment open. `kept` are the segments there are, if each flush is to
-    /// sync all that the log keeps.
+    /// Creates a writer with no open segment. `retained` lists the existing segments if each flush
+    /// must fsync all of them.
     pub(crate) fn new(
         host: &Host,
         thread: &Thread,
@@ -140,7 +140,7 @@ impl Writer {
         }
     }
 
-    /// Runs until the mailbox is closed and everything in it is durable, or finds no room.
+    /// Runs until the mailbox is closed and its jobs are either durable or blocked by a full disk.
     pub(crate) async fn run(mut self) {
         if let Err(error) = self.serve().await {
             let _ = self.inbox.push(Input::Failed(error));
@@ -186,14 +186,14 @@ impl Writer {
         Ok(())
     }
 
-    /// Waits for jobs, for the time at which a sync is due, or for the end of one that is under way.
-    /// False if there will be nothing more.
+    /// Waits for jobs, for the next fsync to be due, or for a background fsync to finish. Returns
+    /// `false` if the mailbox is closed and empty.
     async fn wait(&mut self, round: &mut Vec<Job>) -> io::Result<bool> {
         if self.owed.is_none() && self.flushing.is_none() {
             return Ok(self.jobs.take(round).await);
         }
         let mut alarm = self.host.clock().alarm();
-        // One sync at a time; the next one covers what this one does not.
+        // Run one fsync at a time. The next one covers later writes.
         alarm.set(self.owed.filter(|_| self.flushing.is_none()).unwrap_or(Mono::NEVER));
         std::future::poll_fn(|cx| {
             if let Some((through, flushing)) = &mut self.flushing
@@ -214,7 +214,7 @@ impl Writer {
         .await
     }
 
-    /// Waits for a sync that is under way: one that failed must not be followed by one that does not.
+    /// Waits for any background fsync, so that a later successful fsync cannot mask its failure.
     async fn flushed(&mut self) -> io::Result<()> {
         match self.flushing.take() {
             Some((_, flushing)) => flushing.await,
@@ -222,7 +222,7 @@ impl Writer {
         }
     }
 
-    /// Says what counts as held.
+    /// Reports the last durable or written batch to the consensus loop.
     fn report(&mut self) {
         let through = self.through;
         if self.owed.is_none() && self.flushing.is_none() {
@@ -237,7 +237,7 @@ impl Writer {
         self.reported = through;
     }
 
-    /// The first time from now on at which a cycle ends.
+    /// Returns the next fsync interval boundary, at or after the current time.
     fn cycle_end(&self) -> Mono {
         let now = self.host.now();
         match host::unit::nanos(self.cycle.interval) {
@@ -246,8 +246,8 @@ impl Writer {
         }
     }
 
-    /// Turns a round into steps, with as few appends as possible, and notes when to sync. Returns the
-    /// most urgent sync in it.
+    /// Converts jobs into steps with as few appends as possible, and schedules the fsync. Returns
+    /// the most urgent fsync mode among the jobs.
     fn plan(&mut self, round: &mut Vec<Job>) -> Sync {
         let mut urgent = Sync::Later;
         let mut at = self.open.as_ref().map(|open| (open.segment, open.len));
@@ -255,7 +255,7 @@ impl Writer {
         for job in round.drain(..) {
             match job {
                 Job::Append { segment, offset, data, seq, sync } => {
-                    assert_eq!(Some((segment, offset)), at, "batches follow one another");
+                    assert_eq!(Some((segment, offset)), at, "batches must be contiguous");
                     at = Some((segment, offset + data.len()));
                     if pending.is_empty() {
                         pending = data;
@@ -290,8 +290,8 @@ impl Writer {
         }
     }
 
-    /// Takes all steps; waits for room where there is none. False if the node ended meanwhile, and
-    /// steps were left.
+    /// Runs all steps, waiting for space if the disk is full. Returns `false` if the node shut down
+    /// with steps remaining.
     async fn carry_out(&mut self) -> io::Result<bool> {
         let clock = self.host.clock();
         let mut full_since = None;
@@ -301,8 +301,8 @@ impl Writer {
             match thread.block(self.take_steps()).await {
                 Ok(()) => break,
                 Err(error) if !is_full(&error) => return Err(error),
-                // At the end of the node nobody waits for an operator. What found no room was not
-                // reported durable, so nothing was promised that rests on it.
+                // Do not wait for an operator during shutdown. The unwritten batches were never
+                // reported as durable, so no acknowledgement depends on them.
                 Err(_) if self.jobs.is_closed() => {
                     return Ok(false);
                 }
@@ -337,8 +337,8 @@ impl Writer {
         }
     }
 
-    /// What may be removed goes before what needs room: of this round and of all that has arrived.
-    /// Only segments before the open one: nothing that waits belongs to those.
+    /// Moves segment removals, both planned and newly arrived, ahead of the steps that need space.
+    /// This applies only to segments before the open one, which no pending write targets.
     fn bring_removals_forward(&mut self) {
         self.later.append(&mut self.jobs.take_now());
         let open = self.open.as_ref().map_or(0, |open| open.segment);
@@ -356,7 +356,7 @@ impl Writer {
         self.steps.extend::<VecDeque<Step>>(rest);
     }
 
-    /// Takes steps until all are taken or one fails; that one and what follows it stay.
+    /// Runs steps until all are done or one fails. The failed step and those after it stay queued.
     async fn take_steps(&mut self) -> io::Result<()> {
         while let Some(step) = self.steps.pop_front() {
             let outcome = match &step {
@@ -379,16 +379,16 @@ impl Writer {
     }
 
     async fn append(&mut self, data: Chunks) -> io::Result<()> {
-        let open = self.open.as_mut().expect("a segment is begun before it is written");
+        let open = self.open.as_mut().expect("a segment is created before it is written");
         let len = data.len();
         let at = open.file.append(WAL, data).await?;
-        assert_eq!(at, open.len, "somebody else wrote {}", wal_file(open.segment));
+        assert_eq!(at, open.len, "{} was modified by another writer", wal_file(open.segment));
         open.len += len;
         Ok(())
     }
 
-    /// Begins a segment; what fails half way is begun afresh. It gets its name when its beginning is
-    /// durable: one that cannot be read is damaged then, and not torn.
+    /// Starts a segment, from scratch if an earlier attempt failed. The file is renamed only once
+    /// its initial records are durable, so an unreadable segment is corrupt rather than torn.
     async fn begin(&mut self, segment: u64, data: Chunks) -> io::Result<()> {
         if let Some(open) = self.open.take_if(|open| open.segment < segment) {
             sync(&open.file, self.ignores_errors).await?;
@@ -402,19 +402,19 @@ impl Writer {
         let open = self.open.insert(Open { segment, file: file.clone(), len: 0 });
         open.len = data.len();
         let at = file.append(WAL, data).await?;
-        assert_eq!(at, 0, "{} was opened afresh", wal_file(segment));
+        assert_eq!(at, 0, "{} should be empty after creation", wal_file(segment));
         sync(&file, self.ignores_errors).await?;
         disk.rename(BEGUN, &wal_file(segment)).await?;
         disk.sync_dir().await.map_err(unsynced)
     }
 
-    /// Makes durable what is written by now.
+    /// Fsyncs everything written so far.
     fn flush(&self) -> impl Future<Output = io::Result<()>> + Send + use<> {
         let disk = self.host.disk();
         let ignores_errors = self.ignores_errors;
         let kept: Vec<_> = self.kept.iter().flatten().map(|(s, f)| (*s, f.clone())).collect();
         let open = self.open.as_ref().map(|open| open.file.clone());
-        // Beside a sync that nobody waits for segments may be removed.
+        // Segments may be removed during a background fsync.
         let may_be_gone = self.cycle.acks == Acks::Written;
         async move {
             for (segment, file) in kept {

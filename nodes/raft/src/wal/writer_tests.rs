@@ -1,5 +1,5 @@
-//! What the writer reports durable is durable, wherever the machine stops; what it does without
-//! room; and what it syncs.
+//! Tests that reported batches survive a crash at any point, how the writer handles a full disk,
+//! and which files it fsyncs.
 
 use super::*;
 use crate::log::Mark;
@@ -16,7 +16,7 @@ fn recovered(machine: &TestMachine) -> Recovered {
     let disk = machine.host().disk();
     let fresh = ConfState::default();
     at_once(recover(&disk, 1000, &[1], &fresh, (9, OWNER), Plants::default()))
-        .expect("through")
+        .expect("completes without blocking")
         .expect("readable")
 }
 
@@ -24,7 +24,8 @@ fn entry(index: u64) -> Entry {
     Entry { index, term: 1, data: vec![7; 300].into(), ..Entry::default() }
 }
 
-/// Appends so many entries, one batch each, to what lies on the disk, and yields the jobs.
+/// Appends `count` entries to the recovered log, one per batch, and returns the layout and the
+/// jobs.
 fn batches(recovered: Recovered, count: u64) -> (Layout, Vec<Job>) {
     let Recovered { mut layout, mut logs, .. } = recovered;
     let log = logs.get_mut(&1).expect("the group");
@@ -61,7 +62,7 @@ fn cycled(machine: &TestMachine, cycle: Cycle, kept: Option<Vec<u64>>) -> Bench 
     Bench { jobs, inbox, writer }
 }
 
-/// Runs the writer over the jobs, a round each, and yields the last batch that it reported.
+/// Runs the writer on `jobs` and returns the last batch reported as durable.
 fn write(machine: &TestMachine, jobs: Vec<Job>) -> u64 {
     let Bench { jobs: queue, inbox, writer } = bench(machine, None);
     queue.push_all(&mut { jobs });
@@ -76,12 +77,12 @@ fn write(machine: &TestMachine, jobs: Vec<Job>) -> u64 {
 }
 
 #[test]
-fn what_is_reported_survives_a_power_loss_at_every_point() {
+fn reported_batches_survive_power_loss_at_any_point() {
     let machine = TestMachine::new();
     write(&machine, batches(recovered(&machine), 3).1);
     let mut reported = 0;
     for budget in 0.. {
-        // One round for each batch, so that each is reported on its own.
+        // Submit one batch at a time, so that each is reported separately.
         let stopped = machine.after(false).with_budget(budget);
         let (_, jobs) = batches(recovered(&machine), 5);
         let Bench { jobs: queue, inbox, mut writer } = bench(&stopped, None);
@@ -116,7 +117,7 @@ fn what_is_reported_survives_a_power_loss_at_every_point() {
 }
 
 #[test]
-fn without_room_it_waits_and_goes_on_where_it_was() {
+fn writer_waits_for_space_and_resumes() {
     let roomy = TestMachine::new();
     write(&roomy, batches(recovered(&roomy), 6).1);
     let tight = TestMachine::new().with_room(500, 200);
@@ -147,7 +148,7 @@ fn write_open(machine: &TestMachine, jobs: Vec<Job>, rounds: usize) -> u64 {
 }
 
 #[test]
-fn a_stop_does_not_wait_for_room() {
+fn shutdown_does_not_wait_for_space() {
     let machine = TestMachine::new().with_room(500, 0);
     let Bench { jobs, inbox, writer } = bench(&machine, None);
     jobs.push_all(&mut batches(recovered(&machine), 6).1);
@@ -158,7 +159,7 @@ fn a_stop_does_not_wait_for_room() {
 }
 
 #[test]
-fn what_may_go_makes_room_for_what_waits_before_it() {
+fn removals_run_first_to_free_space() {
     let machine = TestMachine::new();
     write(&machine, batches(recovered(&machine), 6).1);
     let (mut layout, jobs) = batches(recovered(&machine), 2);
@@ -166,7 +167,7 @@ fn what_may_go_makes_room_for_what_waits_before_it() {
     let machine = machine.after(false).with_room(0, 0);
     let mark = Mark { index: 5, term: 1, chain: 0 };
     assert!(layout.compact(|_| mark.index).is_some());
-    // The writer must have a segment of its own open: only what lies before it may go early.
+    // The writer needs an open segment, because only earlier segments can be removed early.
     let Bench { jobs: queue, inbox, mut writer } = bench(&machine, None);
     writer.open = Some(Open {
         segment: 99,
@@ -182,13 +183,13 @@ fn what_may_go_makes_room_for_what_waits_before_it() {
 }
 
 #[test]
-fn a_flush_syncs_what_it_wrote_or_all_that_is_kept() {
+fn flush_syncs_current_or_all_retained_segments() {
     let machine = TestMachine::new();
     write(&machine, batches(recovered(&machine), 6).1);
     let syncs = |kept: bool| {
         let machine = machine.after(false);
         let (layout, jobs) = batches(recovered(&machine), 1);
-        let own = *layout.segments().last().expect("one was begun");
+        let own = *layout.segments().last().expect("a segment was started");
         let old: Vec<u64> = layout.segments().into_iter().filter(|s| *s < own).collect();
         let machine = machine.after(false);
         let Bench { jobs: queue, mut writer, .. } = bench(&machine, kept.then(|| old.clone()));
@@ -197,7 +198,11 @@ fn a_flush_syncs_what_it_wrote_or_all_that_is_kept() {
         (machine.synced(), old, own)
     };
     let (synced, _, own) = syncs(false);
-    assert_eq!(synced, [BEGUN.to_string(), wal_file(own)], "its beginning and its batch");
+    assert_eq!(
+        synced,
+        [BEGUN.to_string(), wal_file(own)],
+        "one fsync for the segment header and one for the batch"
+    );
     let (synced, old, own) = syncs(true);
     assert!(old.len() >= 3);
     let all = old.iter().copied().chain([own]).map(wal_file);
@@ -205,7 +210,7 @@ fn a_flush_syncs_what_it_wrote_or_all_that_is_kept() {
 }
 
 #[test]
-fn a_sync_that_is_refused_for_lack_of_room_ends_the_node_and_nothing_more_is_reported() {
+fn fsync_failure_on_full_disk_stops_node_and_reports_nothing_more() {
     let mut refused = 0;
     for good in 0..20 {
         let machine = TestMachine::new().with_good_syncs(good);
@@ -227,7 +232,7 @@ fn a_sync_that_is_refused_for_lack_of_room_ends_the_node_and_nothing_more_is_rep
         let found = recovered(&machine.after(true));
         assert!(
             found.logs[&1].last() >= through,
-            "{through} were reported, {good} syncs went well"
+            "{through} batches were reported after {good} successful fsyncs"
         );
     }
     assert!(refused > 5, "{refused}");
@@ -235,7 +240,7 @@ fn a_sync_that_is_refused_for_lack_of_room_ends_the_node_and_nothing_more_is_rep
 
 const CYCLE: Duration = Duration::from_millis(100);
 
-/// What the writer reported: the batch, and whether it said that it is durable.
+/// Returns the writer's reports as (batch, whether it is durable).
 fn reports(inbox: &Mailbox<Input>) -> Vec<(u64, bool)> {
     let report = |input| match input {
         Input::Persisted(seq) => Some((seq, true)),
@@ -246,7 +251,8 @@ fn reports(inbox: &Mailbox<Input>) -> Vec<(u64, bool)> {
     inbox.take_now().into_iter().filter_map(report).collect()
 }
 
-/// A segment's beginning and so many batches, the last of that urgency.
+/// Returns the jobs for a new segment and `count` batches. The last batch has the fsync mode
+/// `last`.
 fn begun(machine: &TestMachine, count: u64, last: Sync) -> Vec<Job> {
     let mut jobs = batches(recovered(machine), count).1;
     if let Some(Job::Append { sync, .. }) = jobs.last_mut() {
@@ -256,7 +262,7 @@ fn begun(machine: &TestMachine, count: u64, last: Sync) -> Vec<Job> {
 }
 
 #[test]
-fn entries_are_synced_at_multiples_of_the_cycle() {
+fn entries_are_fsynced_at_multiples_of_the_interval() {
     let machine = TestMachine::new();
     let jobs = begun(&machine, 4, Sync::Cycle);
     machine.set_now(1_000_000);
@@ -264,7 +270,7 @@ fn entries_are_synced_at_multiples_of_the_cycle() {
     let Bench { jobs: queue, inbox, mut writer } = cycled(&machine, cycle, None);
     let mut at = Vec::new();
     for job in jobs {
-        // Time passes only here and for whoever sleeps, so each batch waits for a cycle of its own.
+        // Time advances only here and during sleeps, so each batch waits for its own interval.
         machine.set_now(machine.now().0 + if at.len() == 2 { 125_000_000 } else { 1 });
         let append = matches!(job, Job::Append { .. });
         let _ = queue.push(job);
@@ -274,12 +280,12 @@ fn entries_are_synced_at_multiples_of_the_cycle() {
         }
     }
     let end = |seq, cycles: u64| (vec![(seq, true)], cycles * 100_000_000);
-    // Before the third came a segment, and both took a while.
+    // A new segment was started before the third batch, and time advanced for both jobs.
     assert_eq!(at, [end(1, 1), end(2, 2), end(3, 5), end(4, 6)]);
 }
 
 #[test]
-fn a_vote_waits_for_no_cycle() {
+fn vote_is_fsynced_immediately() {
     for acks in [Acks::Synced, Acks::Written] {
         let machine = TestMachine::new();
         let jobs = begun(&machine, 2, Sync::Now);
@@ -294,7 +300,7 @@ fn a_vote_waits_for_no_cycle() {
 }
 
 #[test]
-fn where_nobody_waits_for_it_a_sync_follows_what_it_is_for() {
+fn background_fsync_follows_written_report() {
     let machine = TestMachine::new();
     let jobs = begun(&machine, 2, Sync::Cycle);
     let cycle = Cycle { interval: CYCLE, acks: Acks::Written, shared: true };
@@ -303,7 +309,7 @@ fn where_nobody_waits_for_it_a_sync_follows_what_it_is_for() {
     machine.stand_still();
     queue.push_all(&mut { jobs });
     let _ = at_once(writer.serve());
-    assert_eq!(reports(&inbox), [(2, false)], "and that is said once");
+    assert_eq!(reports(&inbox), [(2, false)], "the write is reported once");
     let last = |power_loss| recovered(&machine.after(power_loss)).logs[&1].last();
     assert_eq!((last(false), last(true)), (2, 0));
     let _ = at_once(writer.serve());
@@ -315,8 +321,8 @@ fn where_nobody_waits_for_it_a_sync_follows_what_it_is_for() {
 }
 
 #[test]
-fn a_sync_that_nobody_waits_for_ends_the_node_if_it_fails() {
-    // One is that of the segment's beginning.
+fn failed_background_fsync_stops_node() {
+    // The one successful fsync is for the segment header.
     let machine = TestMachine::new().with_good_syncs(1);
     let jobs = begun(&machine, 2, Sync::Cycle);
     let cycle = Cycle { interval: CYCLE, acks: Acks::Written, shared: true };
