@@ -1,41 +1,46 @@
-//! The settings of a node that only elects: those of consensus, and what it finds at its first boot,
-//! as one flat list of keys. Which host begins with which log follows from its number: hosts differ in
-//! nothing else. Left out: logs that differ in their terms; a vote compares those first, and a length
-//! says the same.
+//! Settings of the election-only node: the Raft settings and the initial logs, as one flat list of
+//! keys. A host's id determines its initial log, since hosts are otherwise identical.
+//!
+//! Not modelled: logs that differ in their terms. A vote compares terms first, but differing
+//! lengths have the same effect.
 
 host::settings! {
     /// How the logs differ at the first boot.
     pub enum Logs { Same = "same", Shorter = "shorter", Different = "different" }
 
-    /// What there is besides consensus.
+    /// The election-only node's settings other than those of Raft.
     pub struct Own {
-        /// The logs at the first boot: equally long everywhere; one entry shorter on the last hosts,
-        /// on less than half of those besides the first; or longer with each host.
+        /// The logs at the first boot. `same`: equally long on all hosts. `shorter`: one entry
+        /// shorter on the last hosts, at most half of those other than the first. `different`: each
+        /// host's log is longer than the previous host's.
         logs: Logs = "same";
-        /// Entries of the shortest log at the first boot.
+        /// The number of entries in the shortest log at the first boot.
         log: u64 = "1", "0..10000";
-        /// The last so many hosts never take part.
+        /// The number of hosts, counted from the last, that never join the cluster.
         absent: u64 = "0", "0..63";
     }
 }
 
 impl raft_driver::Own for Own {}
 
-/// All settings of such a node.
+/// All settings of the election-only node.
 pub type Config = raft_driver::NodeConfig<Own>;
 
 impl Own {
-    /// Checks what the number of hosts decides: without a majority nobody is ever elected.
+    /// Checks that a majority of `hosts` is present, since otherwise no leader can be elected.
     pub(crate) fn fits(&self, hosts: u64) -> Result<(), String> {
         let absent = self.absent;
         match absent.saturating_mul(2) < hosts {
             true => Ok(()),
-            false => Err(format!("absent {absent} of {hosts} hosts leaves no majority to elect")),
+            false => Err(format!(
+                "absent = {absent} leaves no majority in a cluster of {hosts}; it must be less \
+                 than half of the hosts"
+            )),
         }
     }
 
-    /// With how many entries the host `me` of `hosts` begins, counted from 1; `None` if it takes no
-    /// part.
+    /// Returns the initial log length of host `me` (counted from 1), or `None` if the host is
+    /// absent.
     pub(crate) fn entries(&self, me: u64, hosts: u64) -> Option<u64> {
         let Own { logs, log, absent } = self;
         let there = hosts.saturating_sub(*absent);
@@ -62,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_are_as_long_as_the_word_says() {
+    fn log_lengths_follow_the_logs_setting() {
         assert_eq!(logs("same", 0), [Some(3); 5]);
         assert_eq!(logs("shorter", 0), [Some(4), Some(4), Some(4), Some(3), Some(3)]);
         assert_eq!(logs("shorter", 1), [Some(4), Some(4), Some(4), Some(3), None]);
@@ -70,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_has_to_be_there() {
+    fn majority_must_be_present() {
         let mut config = Own::default();
         config.set("absent", "2").unwrap();
         assert!(config.fits(5).is_ok());
@@ -78,9 +83,10 @@ mod tests {
         assert!(config.fits(1).is_err());
     }
 
-    /// The dissertation: three, two or one of five can win if none, one or two have failed.
+    /// From Ongaro's dissertation: three, two or one of five hosts can win if none, one or two have
+    /// failed.
     #[test]
-    fn with_different_logs_two_fewer_than_are_there_can_win() {
+    fn with_different_logs_all_but_two_present_hosts_can_win() {
         for absent in 0..=2 {
             let logs: Vec<u64> = logs("different", absent).into_iter().flatten().collect();
             let votes = |own: u64| logs.iter().filter(|other| **other <= own).count();

@@ -1,16 +1,16 @@
-//! What a node that only elects says beside what its consensus says: with which log it began, or that it
-//! takes no part. Elections are told by the driver's events, and checks rest on those alone; these are for
-//! whoever reads a story. Left out: whether a log is long enough to win.
+//! Events of the election-only node: its initial log, or that it is absent. They exist only for the
+//! timeline. The Raft driver emits the election events, and checks use only those. Whether a log is
+//! long enough to win is not reported.
 
 host::events! {
-    /// A fact about such a node.
+    /// An event emitted by the election-only node.
     pub enum ElectorEvent: "elector" {
-        /// The host begins with a log that it did not write itself.
+        /// The host starts with a pre-populated log.
         LogGiven = "log_given" {
-            /// How many entries it has.
+            /// The number of entries in the log.
             entries: u64,
-        } => Detail, "begins with a log of {entries}";
-        /// The host will not take part.
-        Absent = "absent" => Detail, "takes no part";
+        } => Detail, "starts with a log of length {entries}";
+        /// The host never joins the cluster.
+        Absent = "absent" => Detail, "does not join the cluster";
     }
 }

@@ -1,13 +1,14 @@
-//! A node that only elects: the Raft driver around an empty state machine, without a port for
-//! clients. What is published about elections (the Raft paper's section 9.3, Ongaro's dissertation,
-//! chapter 9) is measured on such clusters, and a seed of it costs a millisecond or two.
+//! An election-only node: the Raft driver around an empty state machine, with no client port.
+//! Published election results (the Raft paper, section 9.3; Ongaro's dissertation, chapter 9) were
+//! measured on such clusters. One seed takes a millisecond or two.
 //!
-//! At its first boot a host finds a log: of the same length everywhere, shorter on as many hosts as the
-//! others can do without, or of another length on each. Which hosts have which is fixed: hosts differ in
-//! nothing else, so nothing is gained by drawing it. Some may never take part, as if they had failed long
-//! ago.
+//! Each host gets an initial log at its first boot. The logs are all equally long, shorter on the
+//! largest minority, or of a different length on each host. The assignment is fixed: hosts are
+//! otherwise identical, so randomising it would gain nothing. Some hosts can be absent for the
+//! whole run, as if they had failed long ago.
 //!
-//! Left out: commands, clients, snapshots; the log holds what leaders themselves put there.
+//! Not supported: commands, clients and snapshots. The log holds only the entries that leaders
+//! append themselves.
 
 pub mod config;
 pub mod event;
@@ -16,8 +17,8 @@ mod node;
 pub use config::{Config, Own};
 pub use node::run;
 
-/// The deliberate defects it carries: those of consensus.
+/// The bugs that can be injected into this node: those of the Raft driver.
 pub const PLANTS: &[(&str, &str)] = raft_driver::PLANTS;
 
-/// Every event that such a node records, by word.
+/// The names of all events that this node emits.
 pub const EVENTS: &[&[&str]] = &[raft_driver::event::RaftEvent::WORDS, event::ElectorEvent::WORDS];

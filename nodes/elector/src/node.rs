@@ -1,6 +1,6 @@
-//! The node: a log from before if this is its first boot, then consensus until it ends. A host that takes
-//! no part waits to be stopped: it listens to nobody, so its peers find its port closed, as that of a
-//! machine whose process is gone.
+//! The node's entry point. It writes the initial log at the first boot, then runs Raft until it
+//! stops. An absent host only waits to be stopped. It does not listen, so its peers find its port
+//! closed, as if its process had died.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use crate::event::ElectorEvent;
 /// The only Raft group.
 const GROUP: u32 = 1;
 
-/// Runs a node until it is stopped or its disk fails; called at each boot.
+/// Runs a node until it is stopped or its disk fails. Called at each boot.
 pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
     let hosts = members.all.len() as u64;

@@ -1,10 +1,9 @@
-//! Who is there: the node that leads the metastorage asks all others every time that it looks at the
-//! leases, and takes who has not answered for some seconds for gone. Leases of such a node are not
-//! prolonged. A node that only seems gone keeps its leases until they end, so nobody is primary beside
-//! it.
+//! The failure detector. The metastorage leader pings all other nodes at every lease check, and
+//! considers a node dead after a few seconds without a response. A dead node's leases are not
+//! renewed. They stay valid until they expire, so a false suspicion never creates a second primary.
 //!
-//! Left out: gossip; here one node asks, and takes its own word. Source: the membership protocol beneath
-//! Apache Ignite 3, which takes as long.
+//! Not modelled: gossip. One node pings and decides alone. Source: the membership protocol of
+//! Apache Ignite 3, which has the same detection time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,32 +15,33 @@ use host::{Mono, Mutex, Thread};
 use crate::link::Links;
 use crate::wire::Request;
 
-/// Who has not answered for so long is gone, or for three questions if those are far apart.
+/// A node is considered dead after this long without a response, or after three ping intervals if
+/// that is longer.
 const SILENCE: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 struct State {
-    /// When this node last asked, and from when on it has done so without a break.
+    /// When this node last sent pings.
     asked: Mono,
     since: Mono,
     heard: BTreeMap<u64, Mono>,
-    /// Who has a question to answer.
+    /// The nodes with an outstanding ping.
     open: BTreeMap<u64, ()>,
 }
 
-/// The other nodes, as this one hears them.
+/// Tracks which other nodes respond to this node's pings.
 pub(crate) struct Alive {
     silence: Duration,
     state: Mutex<State>,
 }
 
 impl Alive {
-    /// Nobody has been heard yet; all are asked every so often.
+    /// Creates a detector for nodes that are pinged once per `interval`.
     pub(crate) fn new(every: Duration) -> Alive {
         Alive { silence: SILENCE.max(every * 3), state: Mutex::default() }
     }
 
-    /// Asks these nodes whether they are there.
+    /// Pings each of `nodes` that has no outstanding ping.
     pub(crate) fn ask(
         self: &Arc<Self>,
         now: Mono,
@@ -73,7 +73,7 @@ impl Alive {
         }
     }
 
-    /// Whether a node is there, as far as anybody can say.
+    /// Returns whether `node` is considered alive.
     pub(crate) fn is(&self, node: u64, now: Mono) -> bool {
         let state = self.state.lock();
         let heard = state.heard.get(&node).copied().unwrap_or_default();

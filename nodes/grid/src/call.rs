@@ -1,9 +1,9 @@
-//! Commands for a Raft group from any node. An attempt goes to whoever leads as far as anybody knows, and
-//! is given up when its answer is late; the next one goes to another replica that has not been late yet.
-//! If there is none left, that is said once, and they are asked again, until the time of all attempts is
-//! over. A command whose answer was late may be done all the same, and is then done again.
+//! Submits commands to a Raft group from any node. Each attempt goes to the presumed leader. If it
+//! times out, the next attempt goes to a replica that has not timed out yet. When none is left, one
+//! warning is emitted and all are retried until the retry timeout expires. A command that timed out
+//! may still have been applied, and is then applied twice.
 //!
-//! With one replica a single late answer means that nobody is available. Source: Apache Ignite 3,
+//! With one replica, a single timeout makes all peers unavailable. Source: Apache Ignite 3,
 //! `RaftGroupServiceImpl`.
 
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ use crate::link::Links;
 use crate::patience::Patience;
 use crate::wire::{Reply, Request};
 
-/// A command and its body, whose checksum is known.
+/// A command with its body and the body's checksum.
 #[derive(Clone)]
 pub(crate) struct Told {
     pub(crate) context: Bytes,
@@ -29,37 +29,37 @@ pub(crate) struct Told {
 }
 
 impl Told {
-    /// A command without a body.
+    /// Creates a proposal with an empty body.
     pub(crate) fn short(context: Bytes) -> Told {
         Told { context, body: Bytes::new(), crc: 0 }
     }
 }
 
-/// What an attempt came to, other than an answer.
+/// Why an attempt failed.
 enum Missed {
-    /// Another is to be asked; nobody knows whom if it is 0.
+    /// The peer is not the leader. Holds the leader's id, or 0 if unknown.
     Elsewhere(u64),
-    /// The same may be asked again.
+    /// The same peer can be retried.
     Later,
-    /// It does not answer.
+    /// The peer timed out or is unreachable.
     Silent,
 }
 
-/// The time for all attempts is over.
+/// The retry timeout expired before any attempt succeeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct GaveUp;
 
 #[derive(Debug)]
 struct State {
     patience: Patience,
-    /// Who is to be asked next.
+    /// The peer for the next attempt.
     peer: u64,
     silent: BTreeSet<u64>,
     said: bool,
     draws: u64,
 }
 
-/// The way to one group.
+/// A client for one Raft group.
 pub(crate) struct Caller {
     host: Host,
     me: u64,
@@ -69,7 +69,7 @@ pub(crate) struct Caller {
     replicas: Vec<u64>,
     links: Arc<Links>,
     state: Mutex<State>,
-    /// The time of all attempts, and the pause before some.
+    /// The time limit for all attempts together.
     budget: Duration,
     delay: Duration,
 }
@@ -95,12 +95,12 @@ impl Caller {
         Caller { host, me, group, raft, replicas, links, state, budget, delay }
     }
 
-    /// The nodes that are the group.
+    /// The ids of the group's members.
     pub(crate) fn replicas(&self) -> impl Iterator<Item = u64> + '_ {
         self.replicas.iter().copied()
     }
 
-    /// Has the group carry out a command, and returns what its state machine answers.
+    /// Submits a command to the group and returns the state machine's response.
     pub(crate) async fn call(&self, told: &Told) -> Result<Bytes, GaveUp> {
         let clock = self.host.clock();
         let until = clock.now() + self.budget;
@@ -139,7 +139,8 @@ impl Caller {
         clock.sleep(self.delay.min(until.since(clock.now()))).await;
     }
 
-    /// Notes who did not answer, and whom to ask next. True if that is nobody better.
+    /// Marks `peer` as unresponsive and picks the next peer. Returns true if all replicas are
+    /// unresponsive.
     fn turn_from(&self, peer: u64) -> bool {
         let mut state = self.state.lock();
         state.patience.given_up();
@@ -184,7 +185,7 @@ impl Caller {
     }
 }
 
-/// Proposes to this node's replica.
+/// Proposes a command to the local replica and waits for the result.
 pub(crate) async fn propose(
     raft: &Raft,
     group: u32,

@@ -1,12 +1,12 @@
-//! From memory to disk. When three quarters of all pages are dirty, or after a while, everybody who
-//! changes pages is kept out for the moment in which the dirty ones are marked. Then the Raft logs are
-//! synced, the pages written by four threads, partition after partition, each to a file of what changed
-//! since the last time, and those files synced. Behind that, other threads bring the pages to their place
-//! in the partition's own file, and let checkpoints pass unless they lag far behind.
+//! Checkpoints, which write dirty pages to disk. One starts when three quarters of all pages are
+//! dirty, or when the interval elapses. Writers are locked out briefly while the dirty pages are
+//! marked. Then the Raft logs are fsynced, four threads write each partition's changed pages to a
+//! delta file, and those files are fsynced. Compactor threads later merge the delta files into the
+//! partition's main file. They pause during a checkpoint unless they lag far behind.
 //!
-//! What is synced with a checkpoint says up to which command each partition's pages are on disk: a boot
-//! does what came before for nothing. Left out: pages of the file of changes that say where its pages
-//! belong. Source: Apache Ignite 3, `Checkpointer` and `Compactor`.
+//! Each checkpoint durably records the last log index that it covers in each partition. After a
+//! boot, commands up to that index are replayed at no cost. Not modelled: the index pages of a
+//! delta file. Source: Apache Ignite 3, `Checkpointer` and `Compactor`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -29,35 +29,37 @@ use crate::memory::{Memory, page_file};
 
 const CHECKPOINT: Class = Class("checkpoint");
 const COMPACTION: Class = Class("compaction");
-/// Where it stands what the last checkpoint holds.
+/// The file that records the log indices covered by the last checkpoint.
 const MARK: &str = "pages/mark";
 const MARK_BEGUN: &str = "pages/mark.begun";
-/// Pages that are written at a time.
+/// The number of pages per write.
 const CHUNK: usize = 64;
-/// Threads that write, and those that bring pages to their place.
+/// The names of the checkpoint writer threads.
 const WRITERS: [&str; 4] = ["checkpoint1", "checkpoint2", "checkpoint3", "checkpoint4"];
 const COMPACTORS: [&str; 4] = ["compact1", "compact2", "compact3", "compact4"];
-/// Files of changes for each partition at which pages are brought to their place beside a checkpoint.
+/// Compaction continues during a checkpoint if the backlog exceeds this many delta files per
+/// partition.
 const LAG: usize = 3;
-/// How often a compactor that lets a checkpoint pass looks whether it has.
+/// How often a paused compactor checks whether the checkpoint has finished.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// How far the commands of each partition are, and how far they are on disk.
+/// For each partition, the last log index whose page changes are complete. Checkpoints persist
+/// these.
 #[derive(Debug, Default)]
 pub(crate) struct Marks(Mutex<BTreeMap<u32, u64>>);
 
 impl Marks {
-    /// All pages up to this command are changed.
+    /// Records that the page changes of all commands up to `index` are complete.
     pub(crate) fn set(&self, partition: u32, index: u64) {
         self.0.lock().insert(partition, index);
     }
 
-    /// The last command of a partition that is known.
+    /// Returns the last recorded index of `partition`, or 0.
     pub(crate) fn get(&self, partition: u32) -> u64 {
         self.0.lock().get(&partition).copied().unwrap_or(0)
     }
 
-    /// What the last checkpoint before this boot held.
+    /// Reads the indices saved by the last checkpoint before this boot.
     pub(crate) async fn read(host: &Host) -> io::Result<Marks> {
         let file = match host.disk().open(MARK, OpenMode::Existing).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Marks::default()),
@@ -73,19 +75,19 @@ impl Marks {
     }
 }
 
-/// Changed pages of one file that are not in their place.
+/// A delta file: changed pages not yet merged into their partition's main file.
 struct Delta {
     file: usize,
     path: String,
     pages: Vec<u32>,
 }
 
-/// Checkpoints of one node.
+/// The checkpointer and compactor of one node.
 pub(crate) struct Checkpoints {
     memory: Arc<Memory>,
     marks: Arc<Marks>,
     interval: Duration,
-    /// Where the Raft logs are that pages rest on.
+    /// The directories of the Raft logs to fsync before pages are written.
     logs: Vec<Host>,
     deltas: Mutex<VecDeque<Delta>>,
     arrived: Notify,
@@ -105,7 +107,7 @@ impl Checkpoints {
         Arc::new(Checkpoints { memory, marks, interval, logs, deltas, arrived })
     }
 
-    /// Makes one checkpoint after another; ends with the error of a disk that failed.
+    /// Runs checkpoints in a loop. Returns only on a disk error.
     pub(crate) async fn run(self: Arc<Self>) -> io::Result<()> {
         self.leave_old().await?;
         for name in COMPACTORS {
@@ -120,8 +122,8 @@ impl Checkpoints {
         Ok(())
     }
 
-    /// Files of changes from before the boot: their pages follow from the log, so they are in their place
-    /// as soon as nobody looks for them here.
+    /// Removes delta files from before the boot. Their pages are derived from the log, so they need
+    /// no merging.
     async fn leave_old(&self) -> io::Result<()> {
         let disk = self.memory.host.disk();
         for name in disk.list("pages/").await?.iter().filter(|name| name.contains(".delta")) {
@@ -130,7 +132,7 @@ impl Checkpoints {
         Ok(())
     }
 
-    /// Waits until one is due, and says why it is.
+    /// Waits until a checkpoint is due and returns the reason.
     async fn wait(&self, number: u64) -> &'static str {
         let host = &self.memory.host;
         let fifth = nanos(self.interval) / 5;
@@ -138,7 +140,7 @@ impl Checkpoints {
         let interval = Duration::from_nanos(nanos(self.interval) - fifth + more);
         let clock = host.clock();
         let needed = async {
-            // Who asked may have been served by the checkpoint that began meanwhile.
+            // The notification may be stale: a checkpoint that began since may have handled it.
             while !self.memory.is_needy() {
                 self.memory.needed.notified().await;
             }
@@ -188,7 +190,7 @@ impl Checkpoints {
         Ok(())
     }
 
-    /// Syncs what the logs have written so far.
+    /// Fsyncs the last segment of each Raft log.
     async fn sync_logs(&self) -> io::Result<()> {
         for log in &self.logs {
             let names = log.disk().list("wal/").await?;
@@ -201,7 +203,7 @@ impl Checkpoints {
         Ok(())
     }
 
-    /// Has the work of each item done by one of the writers.
+    /// Runs `work` on every item, spread across the writer threads.
     async fn share<T: Send + 'static, U: Send + 'static, F>(
         &self,
         items: Vec<T>,
@@ -274,7 +276,7 @@ impl Checkpoints {
         synced.await.map(drop)
     }
 
-    /// Makes it last up to which commands pages are on disk.
+    /// Durably records the log indices that the checkpoint covers.
     async fn keep(&self, marks: &BTreeMap<u32, u64>) -> io::Result<()> {
         let mut bytes = BytesMut::new();
         for (partition, index) in marks {
@@ -290,7 +292,7 @@ impl Checkpoints {
         disk.sync_dir().await
     }
 
-    /// Brings pages to their place for as long as the node runs.
+    /// Merges delta files into the main files for as long as the node runs.
     async fn compact(&self) {
         let clock = self.memory.host.clock();
         loop {
@@ -302,7 +304,7 @@ impl Checkpoints {
             }
             let next = self.deltas.lock().pop_front();
             match next {
-                // An error of the disk ends the node with the next checkpoint.
+                // A disk error is ignored here. It stops the node at the next checkpoint.
                 Some(delta) => drop(self.bring(&delta).await),
                 None => arrived.await,
             }
@@ -320,8 +322,9 @@ impl Checkpoints {
             let runs = || {
                 let mut said = Reader::new(&said);
                 let run = |run: &[u32]| {
-                    let pages =
-                        said.rope(run.len() as u64 * PAGE).expect("the delta has its pages");
+                    let pages = said
+                        .rope(run.len() as u64 * PAGE)
+                        .expect("the delta file contains all its pages");
                     (u64::from(run[0]) * PAGE, pages)
                 };
                 chunk.chunk_by(|a, b| a + 1 == *b).map(run).collect()

@@ -1,7 +1,7 @@
-//! What a client of the grid uses: batches of rows for a partition, an index, all rows of a partition. It
-//! keeps one connection per node and sends what it has to the partition's primary, or all to one node,
-//! which passes it on. What is not known to be done is sent again as often as its caller wants; rows that
-//! are there are not added twice.
+//! The grid client: upserts batches of rows, builds an index and scans partitions. It keeps one
+//! connection per node. It sends each request to the partition's primary, or sends all to one node,
+//! which forwards them. A request with an unknown outcome is retried up to the configured limit.
+//! Existing rows are not added twice.
 //!
 //! Source: GridGain's client, `RetryLimitPolicy`.
 
@@ -17,42 +17,42 @@ use crate::wire::{Reply, Request};
 
 pub use crate::wire::Refusal;
 
-/// Pause before something is sent again.
+/// The delay before a retry.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A client's view of the cluster. Clones share it.
+/// A client of the grid. Clones share connections and the cached list of primaries.
 #[derive(Clone)]
 pub struct Client {
     host: Host,
     links: Arc<Links>,
-    /// Nodes that it may talk to.
+    /// The nodes that the client may contact.
     nodes: Vec<u64>,
     primaries: Arc<Mutex<Vec<u64>>>,
     ways: Ways,
 }
 
-/// How a client goes about what does not succeed at once.
+/// A client's routing and retry options.
 #[derive(Clone, Copy, Debug)]
 pub struct Ways {
-    /// It talks to all nodes, or to the first only.
+    /// Whether the client contacts all nodes, or only the first.
     pub all: bool,
-    /// How often it sends something again.
+    /// The maximum number of retries per request.
     pub retries: u32,
-    /// Whether it does so also when the cluster refused, and not only when nobody answered.
+    /// Whether to retry after [`Refusal::NotPrimary`] too, not only when the outcome is unknown.
     pub insists: bool,
 }
 
-/// What became of a request.
+/// The result of a request, after any retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// Whether it is done; else why not.
+    /// `Ok` if the request succeeded, otherwise the reason it failed.
     pub done: Result<(), Refusal>,
-    /// How often it was sent.
+    /// The number of times the request was sent.
     pub attempts: u32,
 }
 
 impl Client {
-    /// A client that reads answers on `thread`.
+    /// Creates a client that reads responses on `thread`.
     pub fn new(host: &Host, thread: &Thread, members: &Members, ways: Ways) -> Client {
         let count = if ways.all { members.all.len() } else { 1 };
         let nodes = members.all.iter().take(count).map(|m| m.id).collect();
@@ -60,14 +60,14 @@ impl Client {
         Client { host: host.clone(), links, nodes, primaries: Arc::default(), ways }
     }
 
-    /// The node to ask about a partition.
+    /// Returns the node to send a request for `partition` to.
     fn node(&self, partition: u32, attempt: u32) -> u64 {
         let primaries = self.primaries.lock();
         let primary = primaries.get(partition as usize).copied().filter(|n| self.nodes.contains(n));
         primary.unwrap_or(self.nodes[(partition + attempt) as usize % self.nodes.len()])
     }
 
-    /// Learns who is primary for what; whether every partition has one.
+    /// Refreshes the cached list of primaries. Returns whether every partition has one.
     pub async fn look(&self) -> bool {
         for node in &self.nodes {
             if let Ok(Reply::Primaries(all)) =
@@ -81,7 +81,7 @@ impl Client {
         false
     }
 
-    /// How many partitions there are, once every one has a primary.
+    /// Waits until every partition has a primary, then returns the number of partitions.
     pub async fn ready(&self) -> u32 {
         while !self.look().await {
             self.host.clock().sleep(PAUSE).await;
@@ -118,18 +118,18 @@ impl Client {
         Outcome { done, attempts }
     }
 
-    /// Adds rows to a partition. The body has their contents, or zeroes that stand for them.
+    /// Adds rows to a partition. `body` holds their contents, or placeholder zeroes.
     pub async fn upsert(&self, partition: u32, rows: &Rows, body: Bytes) -> Outcome {
         let request = Request::Upsert { partition, token: 0, rows: rows.clone() };
         Client::outcome(self.ask(partition, &request, body).await)
     }
 
-    /// Builds the index over the column for a partition.
+    /// Builds a partition's secondary index.
     pub async fn index(&self, partition: u32) -> Outcome {
         Client::outcome(self.ask(partition, &Request::Index { partition }, Bytes::new()).await)
     }
 
-    /// All rows of a partition; `None` if nobody can say.
+    /// Returns all rows of a partition, or `None` if the scan failed.
     pub async fn scan(&self, partition: u32) -> Option<Vec<Rows>> {
         match self.ask(partition, &Request::Scan { partition }, Bytes::new()).await.0 {
             Reply::Rows(batches) => Some(batches),

@@ -1,80 +1,84 @@
-//! What can be set about a node of the grid. Names are this project's; where the system of the report
-//! `datastreamer` has a setting of its own for the same, the text names it. All nodes of a cluster need the
-//! same.
+//! Settings of a grid node. Where the system in the `datastreamer` report has an equivalent
+//! setting, its name is given in parentheses. All nodes of a cluster need the same settings.
 //!
-//! Left out: what the reports never vary and no study asks for, such as the number of threads of each
-//! kind.
+//! Not configurable: values that no report varies and no study needs, such as the number of threads
+//! of each kind.
 
 use std::time::Duration;
 
 use host::unit::{Ratio, Size, Span};
 
 host::settings! {
-    /// Whose thread writes the metastorage's log.
+    /// Which thread writes the metastorage's log.
     pub enum Stripe { Shared = "shared", Own = "own" }
 
-    /// Where the metastorage's log is.
+    /// Which device holds the metastorage's log.
     pub enum Device { Same = "same", Own = "own" }
 
-    /// What holds writers up while a checkpoint runs.
+    /// How writers are throttled during a checkpoint.
     pub enum Throttling { Speed = "speed", Ratio = "ratio", Off = "off" }
 
-    /// The settings of a node.
+    /// The settings of a grid node.
     pub struct Config {
-        /// Into how many partitions the table is cut.
+        /// The number of partitions in the table.
         partitions: u64 = "25", "1..1000";
-        /// Nodes that hold each partition.
+        /// The number of nodes that hold each partition.
         replicas: u64 = "1", "1..63";
-        /// How long a follower hears no leader before it campaigns; drawn anew each time.
+        /// How long a follower waits without contact from a leader before it starts an election.
+        /// Sampled again each time.
         election_timeout: Span = "1200ms..2200ms", "20ms..2h";
-        /// Time between two heartbeats of a leader.
+        /// The interval between a leader's heartbeats.
         heartbeat: Duration = "120ms", "10ms..1h";
-        /// How long a leader waits for a follower's answer before it sends the same entries again.
+        /// How long a leader waits for a follower's response before it resends entries.
         append_timeout: Duration = "600ms", "1ms..1h";
-        /// How long the first attempt at a command waits for its answer (responseTimeoutMillis).
+        /// The timeout of the first attempt at a Raft command (responseTimeoutMillis).
         response_timeout: Duration = "3s", "1ms..1h";
-        /// How long all attempts at a command take together (retryTimeoutMillis).
+        /// The time limit for all attempts at a Raft command together (retryTimeoutMillis).
         retry_timeout: Duration = "10s", "1ms..1h";
-        /// The pause before an attempt that follows an answer (retryDelayMillis).
+        /// The delay before a rejected Raft command is retried (retryDelayMillis).
         retry_delay: Duration = "200ms", "1ms..1h";
         /// How long a lease lasts (leaseExpirationInterval).
         lease_interval: Duration = "5s", "100ms..2min";
-        /// How often leases are looked at.
+        /// How often leases are checked for renewal.
         lease_check: Duration = "500ms", "10ms..1min";
-        /// The metastorage, the group that keeps the leases, writes its log on a thread that it shares with
-        /// partitions, or on its own.
+        /// Whether the metastorage (the Raft group that stores the leases) writes its log on a
+        /// thread shared with partitions or on its own thread.
         system_stripe: Stripe = "shared";
-        /// The metastorage's log is on the device that everything else is on, or on one of its own.
+        /// Whether the metastorage's log shares a device with all other data or has its own device.
         system_device: Device = "same";
-        /// What the metastorage writes while its disk is busy shares a sync, or has one after another.
+        /// Whether metastorage writes that arrive while its disk is busy share one fsync, instead
+        /// of one fsync each.
         system_group_commit: bool = "on";
-        /// Pages that fit into memory.
+        /// The number of pages that fit in memory.
         pages: u64 = "130048", "100..1000000000";
-        /// Old contents of pages that a checkpoint has yet to write.
+        /// The size of the buffer for old copies of pages that change before the running checkpoint
+        /// has written them.
         checkpoint_buffer: Size = "512MiB", "1MiB..1TiB";
-        /// The time from one checkpoint to the next, if nothing asks for one earlier; a fifth more or less.
+        /// The interval between checkpoints, with 20% jitter either way. Too many dirty pages
+        /// trigger one earlier.
         checkpoint_interval: Duration = "180s", "1s..24h";
-        /// What holds writers up while a checkpoint runs, beside a buffer that is nearly full.
+        /// How writers are throttled during a checkpoint. A nearly full checkpoint buffer throttles
+        /// them regardless.
         throttling: Throttling = "speed";
-        /// Bytes of the Raft log after which the part that is in memory is written out.
+        /// The size at which the Raft log's in-memory buffer is flushed to disk.
         log_buffer: Size = "64MiB", "64KiB..1TiB";
-        /// What is left of those bytes once they are compressed.
+        /// The size of a flushed log buffer after compression, relative to its original size.
         log_compressed: Ratio = "2%", "0%..100%";
-        /// Lines about configurations that all nodes together log as warnings while they start: an input, for
-        /// nobody knows when the system of the report `datastreamer` does that.
+        /// The number of configuration warnings that all nodes together log at startup. This is an
+        /// input because it is not known when the system in the `datastreamer` report logs them.
         startup_warnings: u64 = "0", "0..10000";
     }
 }
 
 impl Config {
-    /// Checks what no single range can say.
+    /// Checks the constraints between settings.
     pub fn validate(&self) -> Result<(), String> {
         if self.heartbeat >= self.election_timeout.min {
-            return Err("heartbeat must be shorter than the lower election_timeout".into());
+            return Err("heartbeat must be shorter than the minimum election_timeout".into());
         }
         if self.retry_timeout < self.response_timeout {
             return Err(
-                "retry_timeout is the time of all attempts: at least response_timeout".into()
+                "retry_timeout covers all attempts, so it must be at least response_timeout".into(),
             );
         }
         if self.lease_check * 2 > self.lease_interval {
@@ -83,13 +87,14 @@ impl Config {
         Ok(())
     }
 
-    /// Checks what the number of hosts decides.
+    /// Checks that there are enough hosts for `replicas`.
     pub fn fits(&self, hosts: u64) -> Result<(), String> {
         match self.replicas <= hosts {
             true => Ok(()),
-            false => {
-                Err(format!("replicas {} is more than there are hosts, {hosts}", self.replicas))
-            }
+            false => Err(format!(
+                "replicas = {} exceeds the number of hosts ({hosts}); lower it or add hosts",
+                self.replicas
+            )),
         }
     }
 }
@@ -100,16 +105,16 @@ mod tests {
     use host::settings::Settings;
 
     #[test]
-    fn what_contradicts_itself_is_refused() {
+    fn inconsistent_settings_are_rejected() {
         let with = |key: &str, text: &str| {
             let mut config = Config::default();
-            config.set(key, text).expect("a good value");
+            config.set(key, text).expect("the value is valid");
             config
         };
         assert!(Config::default().validate().is_ok());
         assert!(with("heartbeat", "2s").validate().unwrap_err().contains("heartbeat"));
         assert!(with("retry_timeout", "1s").validate().unwrap_err().contains("retry_timeout"));
         assert!(with("lease_interval", "800ms").validate().unwrap_err().contains("lease_check"));
-        assert!(with("replicas", "6").fits(5).unwrap_err().contains("more than there are hosts"));
+        assert!(with("replicas", "6").fits(5).unwrap_err().contains("exceeds the number of hosts"));
     }
 }

@@ -1,24 +1,24 @@
-//! What a node of the grid says beside what its consensus says. Lines that operators of the system in the
-//! report `datastreamer` know from its logs say under which logger they stand there and how severe they are;
-//! the report counts them by logger. What nodes say while they start means nothing there, and is told apart.
-//! Entries that a follower receives again are consensus' to state (`append_repeated`), and [`logged`] says
-//! which logger of that system warns of them.
+//! Events that a grid node emits in addition to the Raft events. Some correspond to log lines of
+//! the system in the `datastreamer` report, which counts lines by logger. [`logged`] returns their
+//! logger and severity. Startup warnings are harmless in that system and have separate events.
+//! Entries that a follower receives twice are a Raft event (`append_repeated`), which [`logged`]
+//! also maps to a logger.
 
 use std::any::Any;
 
 use host::Event;
 use raft_driver::event::RaftEvent;
 
-/// How much a line of the log should worry its reader.
+/// The severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// It says what goes on.
+    /// Normal operation.
     Info,
-    /// It says that something is not as it should be.
+    /// A possible problem.
     Warn,
 }
 
-/// An update of leases that takes longer than until the next look at them, as nodes come, belongs to a story.
+/// The default lease check interval. A lease update that takes longer is shown in the timeline.
 const NEXT_LOOK_NS: u64 = 500_000_000;
 
 fn ms(ns: u64) -> String {
@@ -26,139 +26,140 @@ fn ms(ns: u64) -> String {
 }
 
 host::events! {
-    /// A fact about a node.
+    /// An event emitted by a grid node.
     pub enum GridEvent: "grid" {
         /// Clients can connect.
-        Serving = "serving" => Detail, "serves clients";
-        /// The node found its own address among those of its peers, and left it out.
+        Serving = "serving" => Detail, "accepts client connections";
+        /// The node removed its own address from its list of seed peers.
         SeedFiltered = "seed_filtered" => Detail,
-            "MembershipProtocol: left its own address out of its seeds";
-        /// A group that starts notes a configuration. The system of the report warned of that in one run of
-        /// four; a scenario says how often.
-        GroupNoted = "group_noted" => Detail, "NodeImpl: a group that starts has a configuration";
-        /// Dirty pages are marked; they will be written now.
+            "MembershipProtocol: removed its own address from its seed list";
+        /// A starting Raft group logged its configuration. The system in the `datastreamer` report
+        /// warned of this in one run of four. `startup_warnings` sets the count.
+        GroupNoted = "group_noted" => Detail, "NodeImpl: a starting group has a configuration";
+        /// A checkpoint has marked the dirty pages and is about to write them.
         CheckpointStarted = "checkpoint_started" {
-            /// How many.
+            /// The number of pages to write.
             pages: u64,
-            /// How many the memory has.
+            /// The capacity of the page memory, in pages.
             memory: u64,
-            /// Why now.
+            /// The reason the checkpoint was triggered.
             reason: &'static str,
-        } => Story, "checkpoint of {pages} pages begins: {reason}";
-        /// They are on the disk.
+        } => Story, "checkpoint of {pages} pages started: {reason}";
+        /// A checkpoint finished and its pages are on disk.
         CheckpointFinished = "checkpoint_finished" {
-            /// How many.
+            /// The number of pages written.
             pages: u64,
-            /// Until they were marked and sorted.
+            /// Time spent marking and sorting the pages.
             mark_ns: u64 = untold,
-            /// Syncing the Raft logs.
+            /// Time spent fsyncing the Raft logs.
             log_ns: u64 = untold,
-            /// Writing.
+            /// Time spent writing the pages.
             write_ns: u64 = untold,
-            /// Syncing the files.
+            /// Time spent fsyncing the delta files.
             sync_ns: u64 = untold,
-            /// All of it.
+            /// The total duration of the checkpoint.
             total_ns: u64,
-        } => Story, "checkpoint of {pages} pages took {}: written {}, synced {}",
+        } => Story, "checkpoint of {pages} pages took {}: write {}, fsync {}",
             ms(*total_ns), ms(*write_ns), ms(*sync_ns);
-        /// Pages of finished checkpoints are in their place.
+        /// A checkpoint's delta file was merged into the partition's main file.
         Compacted = "compacted" {
-            /// How many.
+            /// The number of pages merged.
             pages: u64,
-        } => Detail, "{pages} pages are in their place";
-        /// Memory is full: from now on pages go to the disk and come back. Said once.
+        } => Detail, "compacted {pages} pages into the partition file";
+        /// Page memory is full, so pages are evicted and reloaded from now on. Emitted once.
         ReplacementStarted = "replacement_started" => Story,
             "PersistentPageMemory: Page replacements started, pages will be rotated with disk";
-        /// Writers are held up so that a checkpoint can keep up.
+        /// Writers are being throttled so that the checkpoint can keep up.
         Throttled = "throttled" {
-            /// The share of the time since that was last looked at, in thousandths.
+            /// The fraction of time that writers were parked since the last measurement, in
+            /// thousandths.
             parked: u64,
-            /// Dirty pages.
+            /// The number of dirty pages.
             dirty: u64,
-        } => Story, "writers are held up {} % of the time, {dirty} pages dirty", parked / 10;
-        /// So much of the Raft log left memory.
+        } => Story, "writers are throttled {}% of the time, {dirty} pages dirty", parked / 10;
+        /// The Raft log's in-memory buffer was flushed to disk.
         LogFlushed = "log_flushed" {
-            /// Bytes.
+            /// The size of the buffer before compression.
             bytes: u64,
-        } => Fine, "{bytes} bytes of the log left memory";
-        /// An attempt to renew the leases ended, however it did.
+        } => Fine, "flushed {bytes} bytes of the log buffer";
+        /// A lease update finished, successfully or not.
         LeaseAsked = "lease_asked" {
-            /// How long it took.
+            /// The duration of the update.
             took_ns: u64,
-            /// How long it took until this node knew the leases as the update wanted them; `None` if it was
-            /// refused, or if nobody knows.
+            /// The time until the update was applied on this node. `None` if it was rejected or its
+            /// outcome is unknown.
             known_ns: Option<u64>,
         } => match known_ns {
-            // Why the next ones are refused.
+            // A slow update explains why the following ones are rejected.
             Some(known) if *known > NEXT_LOOK_NS => Story, _ => Fine,
-        }, "an update of leases was {} after {}",
-            if known_ns.is_some() { "done" } else { "refused" }, ms(*took_ns);
-        /// It was made with leases that were no longer the last.
+        }, "lease update {} after {}",
+            if known_ns.is_some() { "succeeded" } else { "failed" }, ms(*took_ns);
+        /// A lease update was rejected because it was based on outdated leases.
         LeaseOutdated = "lease_outdated" => Story, "LeaseUpdater: Lease update invocation failed because \
             of outdated lease data on this node";
-        /// It took longer than a lease lasts.
+        /// A lease update took longer than the lease interval.
         LeaseSlow = "lease_slow" {
-            /// How long.
+            /// The duration of the update.
             took_ns: u64,
             /// How long a lease lasts.
             interval_ns: u64,
         } => Story, "LeaseUpdater: Lease update invocation took longer than lease interval \
             [duration={}, leaseInterval={}]", ms(*took_ns), ms(*interval_ns);
-        /// Nobody knows what became of it.
+        /// A lease update timed out, so its outcome is unknown.
         LeaseFailed = "lease_failed" => Story, "LeaseUpdater: Lease update invocation failed";
-        /// A lease ended, and there is a new one.
+        /// A lease expired and a new one is offered.
         LeaseExpired = "lease_expired" {
-            /// Of which partition.
+            /// The lease's partition.
             partition: u32,
-            /// Who is asked to take the new one.
+            /// The node that is offered the new lease.
             candidate: u64,
-        } => Story, "the lease of partition {partition} expired, n{candidate} is asked";
+        } => Story, "the lease of partition {partition} expired, offering a new one to n{candidate}";
         /// This node is primary for a partition.
         LeaseHeld = "lease_held" {
-            /// Which.
+            /// The partition.
             partition: u32,
-            /// The lease's beginning, which names it.
+            /// The lease's start time, which also identifies it.
             token: u64,
-            /// Its end, on the node's monotonic clock.
+            /// The lease's expiry time, on the node's monotonic clock.
             until_ns: u64,
         } => Detail, "is primary for partition {partition}, lease {token}";
-        /// Every node of a group has failed to answer in time. Said once, until another has been asked in
-        /// vain.
+        /// Every replica of a Raft group timed out. Not repeated until a later timeout leaves
+        /// another replica to try.
         PeersUnavailable = "peers_unavailable" {
             /// The group.
             group: u32,
         } => Story, "RaftGroupServiceImpl: All peers are unavailable, \
             going to keep retrying until timeout [group={group}]";
-        /// A batch was begun under a lease that is not the present one, and is not done.
+        /// A batch was rejected because the lease under which it began is no longer current.
         PrimaryChanged = "primary_changed" {
-            /// Of which partition.
+            /// The batch's partition.
             partition: u32,
-            /// The lease under which it was begun.
+            /// The token of the lease under which the batch began.
             expected: u64,
-            /// The present one.
+            /// The token of the current lease.
             current: u64,
         } => Story, "The primary replica of partition {partition} has changed \
             [expected={expected}, current={current}]";
-        /// The disk has no room for pages; they wait for some.
-        PagesWait = "pages_wait" => Story, "no room for pages";
-        /// There is room again.
-        PagesRoom = "pages_have_room" => Story, "room for pages again";
+        /// The disk is full, so page writes wait for free space.
+        PagesWait = "pages_wait" => Story, "disk full, page writes are waiting";
+        /// The disk has free space again, so page writes resume.
+        PagesRoom = "pages_have_room" => Story, "disk has space again, page writes resumed";
         /// A partition's index covers all its rows.
         IndexBuilt = "index_built" {
-            /// Which.
+            /// The partition.
             partition: u32,
-            /// How many.
+            /// The number of rows indexed.
             rows: u64,
         } => Detail, "the index of partition {partition} covers {rows} rows";
-        /// A partition was read from end to end.
+        /// A replica of a partition was scanned in full.
         Scanned = "partition_scanned" {
-            /// Which.
+            /// The partition.
             partition: u32,
-            /// Rows.
+            /// The number of rows in the replica.
             rows: u64,
-            /// Index entries that are missing, or too many, and rows that are not as they were sent.
+            /// The number of missing or extra index entries and corrupt rows.
             mismatches: u64,
-        } => Detail, "partition {partition}: {rows} rows, {mismatches} entries amiss";
+        } => Detail, "scanned partition {partition}: {rows} rows, {mismatches} mismatches";
     }
     impl {
         fn warns(&self) -> bool {
@@ -169,8 +170,8 @@ host::events! {
 
 use GridEvent as G;
 
-/// The logger under which the report's system says what a node states, and how severe it is there; `None`
-/// for what it does not say.
+/// Returns the logger and severity that the system in the `datastreamer` report uses for `event`,
+/// or `None` if it does not log it.
 pub fn logged(event: &dyn Event) -> Option<(&'static str, Severity)> {
     let event: &dyn Any = event;
     if let Some(RaftEvent::AppendRepeated { .. }) = event.downcast_ref() {

@@ -1,9 +1,9 @@
-//! The part of the Raft log that is in memory. The log's storage keeps what was written last in a buffer
-//! besides its own log file; a full buffer is sorted, compressed, written out and synced by a thread of
-//! its own. That says nothing about durability; it is one more who writes to the device.
+//! The Raft log's in-memory buffer (memtable). The log storage keeps recent writes in a buffer as
+//! well as in its log file. A dedicated thread sorts, compresses, writes and fsyncs a full buffer.
+//! This does not affect durability, but it competes for the device.
 //!
-//! Left out: writers that stall because several buffers are full, and merging what was written out.
-//! Source: RocksDB's memtables as Apache Ignite 3 sets them: 64 MiB, LZ4.
+//! Not modelled: write stalls when several buffers are full, and compaction of flushed files.
+//! Source: RocksDB's memtables as configured by Apache Ignite 3 (64 MiB, LZ4).
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::shelf::zeroes;
 
 const FLUSH: Class = Class("log_flush");
 
-/// The buffer of a node's partitions.
+/// The log buffer shared by a node's partitions.
 pub(crate) struct LogBuffer {
     host: Host,
     limit: u64,
@@ -37,7 +37,7 @@ impl LogBuffer {
         Arc::new(LogBuffer { host: host.clone(), limit, compressed, bytes, flushed })
     }
 
-    /// So many bytes came to the log.
+    /// Accounts for `bytes` appended to the log, and starts a flush if the buffer is full.
     pub(crate) fn grew(self: &Arc<Self>, bytes: u64) {
         let held = self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if held < self.limit {
@@ -49,7 +49,7 @@ impl LogBuffer {
         let sorting = thread.clone();
         drop(thread.spawn("grid_log_flush", async move {
             sorting.run(Work { kind: "log_flush", bytes: held }, || ()).await;
-            // Nothing rests on what is written here.
+            // Errors are ignored because nothing depends on this file.
             if own.write(held).await.is_ok() {
                 own.host.emit(GridEvent::LogFlushed { bytes: held });
             }

@@ -1,11 +1,12 @@
-//! Leases: who is primary for a partition, and until when. A lease is offered, and counts once its holder
-//! has accepted it; who does not lead the partition's group passes it on to who does. All leases are
-//! prolonged together as soon as one has less than half of its time left, but for those of nodes that are
-//! gone; one that ended is replaced by a new one, which has another token, so that nothing that began
-//! under the old one is completed under it, and goes to a replica that is there.
+//! Leases, which determine each partition's primary and for how long. A lease is offered and
+//! becomes valid once the candidate accepts it. A candidate that does not lead the partition's Raft
+//! group redirects the offer to the leader. When any lease has less than half its time left, all
+//! are renewed, except those of dead nodes. An expired lease is replaced by one for a live replica.
+//! The new lease has a new token, so work begun under the old lease cannot complete under it.
 //!
-//! Pure: what is to be written, given what stands there and what the candidates said. Times are those of
-//! wall clocks, which all nodes are to have alike. Source: Apache Ignite 3's placement driver.
+//! This module is pure: it computes the next leases from the current ones and the candidates'
+//! responses. Times are wall-clock times, assumed to agree across nodes. Source: Apache Ignite 3's
+//! placement driver.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,45 +16,46 @@ use host::Wall;
 use host::unit::nanos;
 use raft_driver::rope::Numbers;
 
-/// How long a lease that was offered may wait to be accepted.
+/// How long an offered lease waits to be accepted.
 const OFFERED: Duration = Duration::from_secs(120);
 
 /// The lease of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lease {
     pub(crate) holder: u64,
-    /// Names it: when it was offered.
+    /// The time of the offer, which identifies the lease.
     pub(crate) token: u64,
     pub(crate) until: u64,
     pub(crate) accepted: bool,
 }
 
-/// What a candidate says to a lease.
+/// A candidate's response to a lease offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Said {
     Accepts,
-    /// This one leads the group.
+    /// The offer should go to the given node, which leads the Raft group.
     Passes(u64),
 }
 
-/// What candidates said, by partition, and to which token.
+/// For each partition, the token of the offered lease and the candidate's response.
 pub(crate) type Sayings = BTreeMap<u32, (u64, Said)>;
 
-/// What a renewal goes by.
+/// The inputs to a lease renewal.
 pub(crate) struct Terms<'a> {
     /// How long a lease lasts.
     pub(crate) interval: Duration,
-    /// How many partitions there are, and the nodes that hold each, the preferred one first.
+    /// The number of partitions. `replicas` returns each one's nodes, the preferred one first.
     pub(crate) partitions: u32,
     pub(crate) replicas: &'a dyn Fn(u32) -> Vec<u64>,
-    /// Whether a node is there.
+    /// Returns whether a node is alive.
     pub(crate) lives: &'a dyn Fn(u64) -> bool,
-    /// Planted: leases of who is gone end at once.
+    /// Injected bug: a dead node's leases are reassigned before they expire.
     pub(crate) early: bool,
 }
 
 impl Terms<'_> {
-    /// Whom to offer a partition: who had it, if that one is there, else a replica that is.
+    /// Picks the node to offer a lease to: the last holder if it is alive, otherwise a live
+    /// replica.
     fn candidate(&self, partition: u32, last: Option<u64>) -> u64 {
         let lives = |id: &u64| (self.lives)(*id);
         let replicas = (self.replicas)(partition);
@@ -67,7 +69,7 @@ impl Terms<'_> {
 pub(crate) struct Leases(pub(crate) Vec<Lease>);
 
 impl Lease {
-    /// Whether its holder is primary now.
+    /// Returns whether the lease is accepted and has not expired.
     pub(crate) fn holds(&self, now: Wall) -> bool {
         self.accepted && self.until > now.0
     }
@@ -96,7 +98,8 @@ impl Leases {
         Leases(std::iter::from_fn(lease).collect())
     }
 
-    /// What is to stand there next, if that is anything new, and the partitions whose lease has ended.
+    /// Returns the next leases and each expired lease's partition and new candidate, or `None` if
+    /// no update is due.
     pub(crate) fn renewed(
         &self,
         now: Wall,
@@ -142,7 +145,8 @@ mod tests {
 
     const S: u64 = 1_000_000_000;
 
-    /// Two partitions with leases of five seconds, each on three nodes from the one of its number on.
+    /// Renews five-second leases of two partitions while node `dead` is down. Each partition has
+    /// three consecutive replicas.
     fn without(
         gone: u64,
         leases: &Leases,
@@ -164,12 +168,12 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_offered_accepted_and_prolonged() {
+    fn lease_is_offered_accepted_and_renewed() {
         let (offered, _) = next(&Leases::default(), 10 * S, &Sayings::new()).expect("offers");
         assert!(offered.0.iter().all(|lease| !lease.accepted && !lease.holds(Wall(10 * S))));
         assert_eq!(next(&offered, 11 * S, &Sayings::new()), None);
         let said = Sayings::from([(0, (10 * S, Said::Accepts)), (1, (10 * S, Said::Passes(5)))]);
-        let (mixed, _) = next(&offered, 11 * S, &said).expect("news");
+        let (mixed, _) = next(&offered, 11 * S, &said).expect("an update is due");
         assert_eq!((mixed.0[0].until, mixed.0[0].accepted), (16 * S, true));
         assert_eq!((mixed.0[1].holder, mixed.0[1].accepted), (5, false));
         assert!(mixed.0[1].token > offered.0[1].token);
@@ -180,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_ended_gets_another_token() {
+    fn expired_lease_gets_a_new_token() {
         let lease = Lease { holder: 3, token: S, until: 6 * S, accepted: true };
         let leases = Leases(vec![lease; 2]);
         let (new, ended) = next(&leases, 7 * S, &Sayings::new()).expect("offers");
@@ -189,13 +193,14 @@ mod tests {
     }
 
     #[test]
-    fn who_is_gone_keeps_a_lease_to_its_end_and_no_longer() {
+    fn dead_node_keeps_its_lease_until_it_expires() {
         let lease = |holder| Lease { holder, token: S, until: 6 * S, accepted: true };
         let leases = Leases(vec![lease(1), lease(2)]);
         let (later, _) =
-            without(1, &leases, 5 * S, &Sayings::new()).expect("the other is prolonged");
+            without(1, &leases, 5 * S, &Sayings::new()).expect("the live node's lease is renewed");
         assert_eq!((later.0[0].until, later.0[1].until), (6 * S, 10 * S));
-        let (passed, ended) = without(1, &later, 7 * S, &Sayings::new()).expect("one has ended");
+        let (passed, ended) =
+            without(1, &later, 7 * S, &Sayings::new()).expect("one lease has expired");
         assert_eq!((passed.0[0].holder, ended), (2, vec![(0, 2)]));
         assert_eq!(passed.0[1].holder, 2);
     }

@@ -1,22 +1,25 @@
-//! A table of rows in partitions, each behind a Raft group, on nodes that keep pages in memory and write
-//! them out by checkpoints: what the report `datastreamer` loaded twenty million rows into. [`run`] is the
-//! node, called at each boot; [`client::Client`] talks to it. It runs in simulation only: there is no
-//! program that serves it for real.
+//! A data grid: a partitioned table with one Raft group per partition. Nodes keep pages in memory
+//! and write them to disk in checkpoints. It models the system that the `datastreamer` report
+//! loaded with twenty million rows. [`run`] is the node's entry point, called at each boot, and
+//! [`client::Client`] is its client. It runs only in simulation; there is no standalone server.
 //!
-//! What is real: every batch goes through a client's connection, the log and the state machine of its
-//! partition's group; leases through a group of their own; every page that a row touches is found, dirtied,
-//! replaced, checkpointed and brought to its place, by the bytes.
-//! What is derived: a row's contents follow from its number, a page's from the rows on it. So bodies,
-//! pages and files are as long as they would be and hold zeroes, and after a crash the table is made
-//! again from the log, which is never cut. A load may write its rows out instead (`contents = "written"`):
-//! then messages, logs, tables, pages, indices and files hold them byte for byte, whoever reads a partition
-//! compares them, and every measure is the same. A page that is replaced while it awaits its checkpoint is
-//! written then and by the checkpoint again, and one that is read again costs that and is not read for what
-//! it says.
+//! **Executed in full:** every batch passes through a client connection and through the log and
+//! state machine of its partition's Raft group. Leases go through a separate group. Every page that
+//! a row touches is looked up, dirtied, evicted, checkpointed and compacted, with exact byte
+//! counts.
 //!
-//! What is promised: a batch that was acknowledged survives the crash of any node, and a loss of power only
-//! where a majority of its replicas keeps power. Logs of partitions are synced when a checkpoint needs it,
-//! as in the system that this is modelled on; with one replica a power loss takes what came since.
+//! **Derived:** a row's contents are a function of its number, and a page's contents a function of
+//! its rows. Bodies, pages and files therefore have their real length but hold zeroes. After a
+//! crash the table is rebuilt from the log, which is never truncated. With `contents = "written"`,
+//! the workload materialises its rows instead. Messages, logs, tables, pages, indices and files
+//! then hold the real bytes, a partition scan verifies them, and all metrics stay the same. A page
+//! that is evicted while it awaits its checkpoint is written twice, on eviction and by the
+//! checkpoint. Reloading a page costs a disk read, but the bytes read are not used.
+//!
+//! **Durability:** an acknowledged batch survives the crash of any node. It survives a power loss
+//! only if a majority of its replicas keeps power. As in the modelled system, partition logs are
+//! fsynced when a checkpoint requires it. With one replica, a power loss discards everything
+//! written since then.
 
 mod alive;
 mod call;
@@ -48,20 +51,26 @@ pub use config::Config;
 pub use node::run;
 pub use place::META;
 
-/// Deliberate defects that checks must catch. Those of consensus are sought in other nodes.
+/// Injectable bugs that the checks must catch. Raft bugs are tested with other nodes.
 pub const PLANTS: &[(&str, &str)] = &[
-    ("batch_lost_at_checkpoint", "a batch that is applied while a checkpoint runs is left out"),
-    ("entries_made_again", "rows that came again are entered into the indices again"),
-    ("dirty_limit_passed", "writers stop when 97 % of the pages are dirty, not 90 %"),
-    ("unavailable_said_again", "a node warns of every command that nobody of a group answers"),
-    ("leases_asked_twice", "each look at the leases asks for an update twice"),
-    ("lease_passed_early", "what a silent node is primary for passes on before its lease ends"),
-    ("room_untold", "writers that wait for room in memory are not told that there is some"),
-    ("demand_ignored", "a client makes rows whether or not anybody asked for them"),
+    ("batch_lost_at_checkpoint", "a batch applied during a checkpoint is dropped"),
+    ("entries_made_again", "resent rows are inserted into the indices twice"),
+    ("dirty_limit_passed", "writers block when 97% of the pages are dirty instead of 90%"),
+    (
+        "unavailable_said_again",
+        "a node repeats its warning for every command that no replica responds to",
+    ),
+    ("leases_asked_twice", "each lease check sends its update twice"),
+    (
+        "lease_passed_early",
+        "the partitions of an unresponsive primary are reassigned before its leases expire",
+    ),
+    ("room_untold", "writers waiting for page memory are not woken when it becomes available"),
+    ("demand_ignored", "a client produces rows regardless of demand (no backpressure)"),
 ];
 
-/// Every event that a node records, by word.
+/// The names of all events that a grid node emits.
 pub const EVENTS: &[&[&str]] = &[raft_driver::event::RaftEvent::WORDS, event::GridEvent::WORDS];
 
-/// Bytes of a page.
+/// The page size in bytes.
 const PAGE: u64 = 16 * 1024;

@@ -1,6 +1,6 @@
-//! Connections to nodes, for clients and for other nodes. One per node, dialled when it is needed; many
-//! questions may be under way on it. When it breaks, every question on it fails, and whether what was
-//! asked is done, nobody knows.
+//! Outgoing connections to nodes, used by clients and by other nodes. There is one per node, opened
+//! on demand, and it multiplexes many requests. If it breaks, all pending requests fail with an
+//! unknown outcome.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,12 +13,11 @@ use tokio::sync::oneshot;
 
 use crate::wire::{Reply, Request};
 
-/// No node tries for longer to do what it was asked.
+/// The request timeout. No node works on a request for longer.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// How long dialling may take.
 const DIAL: Duration = Duration::from_secs(1);
-/// For how long a node may confirm nothing that it is sent; then it is dialled anew. Longer than a queue of
-/// rows takes to be read, which fills the window.
+/// How long sent data may stay unacknowledged before the connection is dropped and reopened. This
+/// exceeds the time a node needs to read a backlog of rows that fills the window.
 const SILENCE: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
@@ -56,7 +55,7 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// No connections yet; answers will be read on that thread.
+    /// Creates an empty connection pool that reads responses on `thread`.
     pub(crate) fn new(host: &Host, thread: &Thread, members: &Members) -> Arc<Links> {
         let addresses = members.all.iter().map(|m| (m.id, m.client_addr.clone())).collect();
         let host = host.clone();
@@ -80,7 +79,8 @@ impl Links {
         Ok(link)
     }
 
-    /// Asks a node, and waits for its answer, but not for ever: who lost power says nothing.
+    /// Sends a request to `node` and waits for the response. It times out, since a node that lost
+    /// power never responds.
     pub(crate) async fn ask(&self, node: u64, request: &Request, body: Bytes) -> io::Result<Reply> {
         let asking = self.exchange(node, request, body);
         let answer = self.host.clock().within(PATIENCE, asking).await;

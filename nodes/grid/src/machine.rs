@@ -1,13 +1,14 @@
-//! What a partition's log does to its table. Rows are in the table as soon as their command is applied;
-//! then their pages are changed, a few rows at a time under the lock that keeps a checkpoint from beginning;
-//! and whoever waits is answered behind that. The system that this is modelled on lets go of the lock after
-//! seven rows; four times as many cost a quarter of the events, and hold a checkpoint up for half a
+//! A partition's state machine. Rows enter the table as soon as their command is applied. Their
+//! pages are then updated, a few rows at a time, under the lock that keeps a checkpoint from
+//! starting. The proposer gets its response after that. The modelled system releases the lock every
+//! seven rows. Using 28 needs a quarter of the events and delays a checkpoint by half a
 //! millisecond.
 //!
-//! A boot applies the whole log again. What the last checkpoint holds costs nothing then: those pages are
-//! on disk. Batches are refused that were begun under a lease before the present one. Left out: snapshots;
-//! the log is never cut, so no replica needs one. Source: Apache Ignite 3, `StorageUpdateHandler` with its
-//! batches of 8,192 bytes.
+//! A boot replays the whole log. Commands covered by the last checkpoint cost nothing, since their
+//! pages are on disk. Batches begun under an older lease are rejected.
+//!
+//! Not modelled: snapshots. The log is never truncated, so no replica needs one. Source: Apache
+//! Ignite 3, `StorageUpdateHandler` with its batches of 8,192 bytes.
 
 use std::io;
 use std::sync::{Arc, MutexGuard};
@@ -23,28 +24,28 @@ use crate::memory::Memory;
 use crate::rows::{ROW_BYTES, Rows};
 use crate::store::{Pages, Store};
 
-/// Rows whose pages are changed under one lock.
+/// The number of rows whose pages are updated per lock acquisition.
 const PIECE: usize = 28;
 
-/// What a partition's log says.
+/// A command in a partition's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
     /// Adds rows, under a lease.
     Upsert { token: u64, rows: Rows },
-    /// From here on this lease counts.
+    /// Makes `token` the current lease, fencing older ones.
     Primary { token: u64 },
-    /// Begins an index.
+    /// Creates the secondary index.
     CreateIndex,
-    /// Enters so many rows into it.
+    /// Adds the next `rows` existing rows to the secondary index.
     BuildIndex { rows: u32 },
 }
 
-/// What a proposer is told.
+/// The state machine's response to a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// It is done; so many rows are left for the index.
+    /// The command was applied. For `BuildIndex`, `left` rows remain to be indexed.
     Done { left: u64 },
-    /// Another lease counts.
+    /// The command's lease is outdated. `token` is the current one.
     Stale { token: u64 },
 }
 
@@ -104,29 +105,29 @@ impl Answer {
     }
 }
 
-/// What is left to do for a command.
+/// The page updates still to be made for an applied command.
 enum Job {
     Place(Rows),
     CreateIndex,
     BuildIndex(u32),
 }
 
-/// A partition on this node, as all who work on it share it.
+/// This node's replica of a partition, shared by all tasks that use it.
 pub(crate) struct Partition {
     pub(crate) number: u32,
-    /// Its file in the page memory.
+    /// The index of the partition's file in the page memory.
     file: usize,
     store: Mutex<Store>,
     memory: Arc<Memory>,
     marks: Arc<Marks>,
     log: Arc<LogBuffer>,
-    /// Up to this command its pages were on disk when the node began.
+    /// The last log index whose pages were on disk at boot.
     durable: u64,
     thread: Thread,
     plants: Plants,
 }
 
-/// Planted defects.
+/// The injected bugs that are enabled.
 struct Plants {
     batch_lost: bool,
     entered_again: bool,
@@ -138,7 +139,8 @@ impl Partition {
         (memory, marks, log): (&Arc<Memory>, &Arc<Marks>, &Arc<LogBuffer>),
         thread: Thread,
     ) -> Partition {
-        let file = memory.partitions.binary_search(&number).expect("it is held here");
+        let file =
+            memory.partitions.binary_search(&number).expect("the partition is stored on this node");
         let memory = memory.clone();
         let marks = marks.clone();
         let log = log.clone();
@@ -156,12 +158,12 @@ impl Partition {
         self.store.lock()
     }
 
-    /// Rows that are not as they were sent, and entries of indices that are missing or too many.
+    /// Counts corrupt rows and missing or extra index entries.
     pub(crate) fn mismatches(&self) -> u64 {
         self.memory.amiss(self.file, |shelf| self.store().mismatches(shelf))
     }
 
-    /// Adds rows to the table, and returns those whose pages are to be changed for that.
+    /// Adds rows to the table and returns those whose pages need updating.
     fn add(&self, rows: Rows, body: &Bytes) -> Option<Rows> {
         if self.plants.batch_lost && self.memory.is_busy() {
             return None;
@@ -170,7 +172,7 @@ impl Partition {
         if self.plants.entered_again { Some(rows) } else { new }
     }
 
-    /// The state machine of its group.
+    /// Creates the state machine for the partition's Raft group.
     pub(crate) fn machine(self: &Arc<Self>) -> Machine {
         let partition = self.clone();
         let jobs = Vec::new();
@@ -200,7 +202,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Does a job at one blow.
+    /// Runs a whole job synchronously.
     fn use_pages(&self, job: &Job, pages: &mut Pages<'_>) {
         let mut store = self.store();
         match job {
@@ -250,12 +252,13 @@ impl Partition {
 /// The state machine of a partition.
 pub(crate) struct Machine {
     partition: Arc<Partition>,
-    /// The lease that counts.
+    /// The token of the current lease.
     token: u64,
-    /// Rows that the index lacks, once it was begun. Pages follow later, so they cannot say.
+    /// The number of rows still to index, once the index exists. Tracked here because page updates
+    /// lag behind.
     unindexed: Option<u64>,
     jobs: Vec<Job>,
-    /// Of the commands whose jobs those are.
+    /// The total size of the commands that produced `jobs`.
     bytes: u64,
     index: u64,
 }
@@ -268,7 +271,7 @@ impl StateMachine for Machine {
     fn apply(&mut self, index: u64, _: u64, context: &Bytes, data: &Bytes) -> Bytes {
         (self.index, self.bytes) = (index, self.bytes + (context.len() + data.len()) as u64);
         let mut left = 0;
-        match Command::decode(context).expect("consensus asks first whether it is known") {
+        match Command::decode(context).expect("the Raft driver only applies known commands") {
             Command::Upsert { token, .. } if token < self.token => {
                 return Answer::Stale { token: self.token }.encode();
             }
@@ -323,10 +326,10 @@ mod tests {
     use crate::rows::Gathering;
 
     #[test]
-    fn commands_and_answers_are_read_as_they_were_written() {
+    fn commands_and_results_round_trip() {
         let mut gathering = Gathering::default();
         (5..50).for_each(|row| gathering.push(row));
-        let rows = gathering.take().expect("some");
+        let rows = gathering.take().expect("the batch is not empty");
         let all = [
             Command::Upsert { token: 7, rows },
             Command::Primary { token: 8 },

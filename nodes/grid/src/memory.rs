@@ -1,9 +1,9 @@
-//! The page memory at work: who changes pages does so under a lock that a checkpoint takes whole when it
-//! begins, pays for pages that had to be read or written, and waits if too many are dirty. Nothing here
-//! knows what lies on a page.
+//! Locking, I/O and throttling for the page memory. Writers hold a shared lock, which a checkpoint
+//! takes exclusively when it starts. They perform the page reads and evictions that they cause, and
+//! wait if too many pages are dirty. This module does not interpret page contents.
 //!
-//! Left out: waits for a frame that somebody else is writing, and a lock for each page. Pages that are read
-//! come from the system's cache, which has room for all that a node writes.
+//! Not modelled: per-page locks, and waiting for a frame that another thread is writing. Page reads
+//! hit the OS page cache, which is large enough for everything a node writes.
 
 use std::io;
 use std::sync::Arc;
@@ -23,22 +23,24 @@ use crate::shelf::Shelf;
 use crate::store::{Pages, Way};
 use crate::throttle::{HARD, Progress, SOFT, State, Throttle, is_scarce};
 
-/// Pages that a row dirties at most: the last one of the table, and in three trees a leaf and its new half.
+/// The maximum number of pages that one row dirties: the table's last page, plus a leaf and its new
+/// sibling in each of three trees.
 const ROW_PAGES: u32 = 7;
 
-/// Shorter waits are not worth a system call.
+/// The minimum park time. Shorter waits are not worth a syscall.
 const PARK_LEAST: Duration = Duration::from_micros(10);
-/// How often throttling is looked at, and stated at most.
+/// How often the time spent throttled is measured.
 const LOOK: Duration = Duration::from_secs(1);
 const STATED: Duration = Duration::from_secs(10);
-/// Throttling is stated if writers were held up for more than this share of the time, in thousandths.
+/// `Throttled` is emitted if writers were parked for more than this fraction of the time, in
+/// thousandths.
 const NOTABLE: u64 = 200;
-/// What is left of work that was paid for.
+/// Stands for the remaining steps of work whose CPU time has already been charged.
 const PAID: Work = Work { kind: "paid", bytes: 0 };
-/// Pause between two attempts to write to a full disk.
+/// The delay between attempts to write to a full disk.
 const ROOM_PAUSE: Duration = Duration::from_millis(100);
 
-/// The file of a partition's pages.
+/// Returns the path of a partition's main page file.
 pub(crate) fn page_file(partition: u32) -> String {
     format!("pages/{partition:04}")
 }
@@ -48,39 +50,38 @@ struct Inner {
     throttle: Throttle,
     running: Option<Progress>,
     replaces: bool,
-    /// How long writers were held up since throttling was last looked at, when that was, and when it was
-    /// last stated.
+    /// The total time that writers were parked since `last_check`.
     parked: Duration,
     looked: Mono,
     stated: Option<Mono>,
-    /// Pages that were read back otherwise than they were written.
+    /// The number of pages that were corrupt when read back.
     harmed: u64,
 }
 
 /// The page memory of one node.
 pub(crate) struct Memory {
     pub(crate) host: Host,
-    /// By number the files of this node's partitions.
+    /// The partitions stored on this node, in the same order as `files`.
     pub(crate) partitions: Vec<u32>,
     files: Vec<File>,
     pub(crate) capacity: u32,
     buffer: u32,
-    /// Dirty pages at which writers stop.
+    /// The number of dirty pages at which writers block.
     limit: u32,
     inner: Mutex<Inner>,
     gate: RwLock<()>,
-    /// Dirty pages were marked, so that there is room for more.
+    /// Notified when a checkpoint makes room for more dirty pages.
     room: Notify,
-    /// Too many are dirty.
+    /// Notified when the dirty page count requires a checkpoint.
     pub(crate) needed: Notify,
-    /// There is no reason any more to hold writers up.
+    /// Notified when throttled writers can resume.
     relief: Notify,
-    /// What pages, their copies and the log's buffer take of the machine's memory.
+    /// The host memory reserved for pages, the checkpoint buffer and the log buffer.
     _claims: [Reservation; 3],
 }
 
 impl Memory {
-    /// The memory of a node that holds these partitions.
+    /// Opens the page files of `partitions` and reserves memory.
     pub(crate) async fn open(
         host: &Host,
         config: &Config,
@@ -125,21 +126,22 @@ impl Memory {
         }))
     }
 
-    /// Dirty pages at which a checkpoint is due.
+    /// The number of dirty pages at which a checkpoint is due.
     fn soft(&self) -> u32 {
         (u64::from(self.capacity) * SOFT / 1_000) as u32
     }
 
-    /// Lets `job` use pages of a file as the boot finds them, which costs nothing.
+    /// Runs `job` in replay mode: the file's pages are already on disk, so using them costs
+    /// nothing.
     pub(crate) fn recall(&self, file: usize, job: impl FnOnce(&mut Pages<'_>)) {
         let region = &mut self.inner.lock().region;
         let mut touched = Touched::default();
         job(&mut Pages { region, file, way: Way::Recalled, touched: &mut touched });
     }
 
-    /// Has `job` do the steps of a piece of work, of which each changes the pages of one row at most.
-    /// They are paid for together; where memory is full of dirty pages, the rest waits for the next
-    /// checkpoint.
+    /// Calls `job` for each of `steps` steps, each of which changes the pages of at most one row.
+    /// `work` is charged once for all steps. If too many pages are dirty, the remaining steps wait
+    /// for the next checkpoint.
     pub(crate) async fn change(
         &self,
         thread: &Thread,
@@ -177,32 +179,34 @@ impl Memory {
         Ok(())
     }
 
-    /// Whether one more row could dirty too many pages, or copy more than the checkpoint buffer holds.
+    /// Returns whether one more row could exceed the dirty limit or overflow the checkpoint buffer.
     fn is_full(&self, inner: &Inner) -> bool {
         inner.region.dirty() + ROW_PAGES > self.limit
             || inner.region.buffered() + ROW_PAGES > self.buffer
     }
 
-    /// What a checkpoint writes for pages of a file.
+    /// Returns the bytes that a checkpoint writes for `pages`.
     pub(crate) fn contents(&self, file: usize, pages: &[u32]) -> Chunks {
         self.inner.lock().region.shelf(file).contents(pages)
     }
 
-    /// Compares pages of a file, as read from the disk, with what was written.
+    /// Verifies the checksums of pages read from disk and counts the failures.
     pub(crate) fn compare(&self, file: usize, read: &Chunks) {
         let mut inner = self.inner.lock();
         inner.harmed += inner.region.shelf(file).harmed(read);
     }
 
-    /// What `job` finds amiss on the pages of a file, and what was on the disk.
+    /// Returns the mismatches that `job` finds in a file's pages, plus the corrupt pages read from
+    /// disk.
     pub(crate) fn amiss(&self, file: usize, job: impl FnOnce(&Shelf) -> u64) -> u64 {
         let inner = self.inner.lock();
         job(inner.region.shelf(file)) + inner.harmed
     }
 
-    /// Reads and writes what a piece of work owes the disk, and waits as long as it has to.
+    /// Performs the page reads and eviction writes in `effects`, then parks the writer if it is
+    /// throttled.
     async fn pay(&self, file: usize, touched: &Touched) -> io::Result<()> {
-        // What relieves writers from here on does so also while they read and write.
+        // Subscribe first, so that a notification during the I/O is not missed.
         let relieved = self.relief.notified();
         let wait = self.settle(touched);
         for (file, page) in &touched.wrote {
@@ -210,7 +214,8 @@ impl Memory {
             let at = u64::from(*page) * PAGE;
             let said = self.contents(file, &[*page]);
             match self.files[file].write_at(Class("replace"), vec![(at, said)]).await {
-                // The checkpoint writes the page, too, and waits for room.
+                // A full disk is ignored: the checkpoint also writes this page, and waits for
+                // space.
                 Err(error) if !is_full(&error) => return Err(error),
                 _ => {}
             }
@@ -227,7 +232,8 @@ impl Memory {
         Ok(())
     }
 
-    /// Notes what a piece of work did, and says how long it has to wait.
+    /// Updates the checkpoint and throttling state for `effects`, and returns how long the writer
+    /// must park.
     fn settle(&self, touched: &Touched) -> Duration {
         let now = self.host.now();
         let mut inner = self.inner.lock();
@@ -261,12 +267,13 @@ impl Memory {
         wait
     }
 
-    /// Keeps everybody from changing pages.
+    /// Takes the checkpoint lock exclusively, blocking all page changes.
     pub(crate) async fn close(&self) -> RwLockWriteGuard<'_, ()> {
         self.gate.write().await
     }
 
-    /// Marks the dirty pages of each file for a checkpoint. The memory is closed meanwhile.
+    /// Marks each file's dirty pages for a checkpoint and returns them. The caller must have
+    /// blocked writers.
     pub(crate) fn begin_checkpoint(&self, began: Mono) -> Vec<Vec<u32>> {
         let mut inner = self.inner.lock();
         let ratio = f64::from(inner.region.dirty()) / f64::from(self.capacity);
@@ -279,8 +286,8 @@ impl Memory {
         pages
     }
 
-    /// Takes the next pages of a file to write: those that wait in the checkpoint buffer first if that is
-    /// scarce, else in their order.
+    /// Takes up to `limit` pages to write next, in order. If the checkpoint buffer is nearly full,
+    /// pages copied there come first.
     pub(crate) fn next_pages(&self, file: usize, left: &mut Vec<u32>, most: usize) -> Vec<u32> {
         let region = &self.inner.lock().region;
         let most = most.min(left.len());
@@ -290,7 +297,7 @@ impl Memory {
         left.drain(..most).collect()
     }
 
-    /// The checkpoint has written these pages of a file.
+    /// Records that the checkpoint has written `pages`.
     pub(crate) fn written(&self, file: usize, pages: &[u32]) {
         let mut inner = self.inner.lock();
         let was = is_scarce(inner.region.buffered(), self.buffer);
@@ -307,14 +314,14 @@ impl Memory {
         }
     }
 
-    /// So many of them are on the device.
+    /// Records that the checkpoint has fsynced `pages` more pages.
     pub(crate) fn synced(&self, pages: usize) {
         if let Some(running) = &mut self.inner.lock().running {
             running.synced += pages as u32;
         }
     }
 
-    /// The checkpoint is over; so long it wrote, and then synced.
+    /// Ends the checkpoint, given the time it spent writing and fsyncing.
     pub(crate) fn end_checkpoint(&self, writing: Duration, syncing: Duration) {
         let mut inner = self.inner.lock();
         let pages = inner.running.take().map_or(0, |running| running.pages);
@@ -322,12 +329,12 @@ impl Memory {
         self.relief.notify_waiters();
     }
 
-    /// Whether so many pages are dirty that a checkpoint has to begin.
+    /// Whether the dirty page count requires a checkpoint.
     pub(crate) fn is_needy(&self) -> bool {
         self.inner.lock().region.dirty() >= self.soft()
     }
 
-    /// Whether a checkpoint runs.
+    /// Whether a checkpoint is in progress.
     pub(crate) fn is_busy(&self) -> bool {
         self.inner.lock().running.is_some()
     }
@@ -337,7 +344,7 @@ impl Memory {
         &self.files[file]
     }
 
-    /// Tries until there is room on the disk.
+    /// Retries `attempt` for as long as it fails because the disk is full.
     pub(crate) async fn with_room<T, F>(&self, attempt: impl Fn() -> F) -> io::Result<T>
     where
         F: Future<Output = io::Result<T>>,

@@ -1,8 +1,9 @@
-//! The metastorage: one value that all nodes hold, the leases, behind a Raft group whose every write is
-//! synced. It is replaced by comparing and setting; each node sees it as its own state machine has it. A
-//! command that comes again, because its answer was late, is answered again and not done again.
+//! The metastorage: a Raft group that replicates a single value, the leases, to all nodes and
+//! fsyncs every write. The value is updated by compare-and-swap, and each node reads it from its
+//! local state machine. A command that is retried after a timeout gets its original result and is
+//! not applied again.
 //!
-//! Left out: other keys, revisions, and the queue between state machine and watchers.
+//! Not modelled: other keys, revisions, and the queue between the state machine and watchers.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,31 +18,31 @@ use tokio::sync::Notify;
 
 use crate::lease::Leases;
 
-/// The leases as this node knows them.
+/// This node's copy of the leases.
 #[derive(Default)]
 pub(crate) struct Known {
     value: Mutex<(Bytes, Arc<Leases>)>,
-    /// When it last changed here, in nanoseconds.
+    /// When the value last changed on this node, in nanoseconds.
     since: AtomicU64,
     pub(crate) changed: Notify,
 }
 
 impl Known {
-    /// The value, and what it says.
+    /// Returns the encoded value and the decoded leases.
     pub(crate) fn get(&self) -> (Bytes, Arc<Leases>) {
         self.value.lock().clone()
     }
 
-    /// When it last changed here.
+    /// When the value last changed on this node.
     pub(crate) fn since(&self) -> Mono {
         Mono(self.since.load(Ordering::Relaxed))
     }
 }
 
-/// Answers that are remembered.
+/// The number of results kept to deduplicate retried commands.
 const REMEMBERED: usize = 1_000;
 
-/// The command that replaces `old` by `new`; its number is nobody else's.
+/// Encodes a compare-and-swap from `old` to `new`. `id` must be unique.
 pub(crate) fn swap(number: u64, old: &[u8], new: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(12 + old.len() + new.len());
     out.put_u64_le(number);
@@ -51,21 +52,21 @@ pub(crate) fn swap(number: u64, old: &[u8], new: &[u8]) -> Bytes {
     out.freeze()
 }
 
-/// Whether a swap found what it expected, from what its proposer is told.
+/// Returns whether `response` reports a successful swap.
 pub(crate) fn swapped(answer: &[u8]) -> bool {
     answer == [1]
 }
 
-/// The group's state machine.
+/// The metastorage's state machine.
 pub(crate) struct Metastorage {
     now: Box<dyn Fn() -> Mono + Send>,
     known: Arc<Known>,
-    /// The last commands, and whether each was done.
+    /// The ids of recent commands, and whether each swap succeeded.
     done: VecDeque<(u64, bool)>,
 }
 
 impl Metastorage {
-    /// A machine under a clock.
+    /// Creates a state machine that updates `leases` and reads the time from `now`.
     pub(crate) fn new(known: &Arc<Known>, now: impl Fn() -> Mono + Send + 'static) -> Metastorage {
         Metastorage { now: Box::new(now), known: known.clone(), done: VecDeque::new() }
     }
@@ -123,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_knows_the_value_replaces_it() {
+    fn swap_needs_the_current_value_and_is_deduplicated() {
         let known = Arc::new(Known::default());
         let mut machine = Metastorage::new(&known, || Mono(5));
         let mut does = |number, old: &[u8], new: &[u8]| {
@@ -131,9 +132,9 @@ mod tests {
         };
         assert!(does(1, b"", b"one"));
         assert!(!does(2, b"", b"two"));
-        assert!(does(1, b"", b"one"), "the same command");
+        assert!(does(1, b"", b"one"), "a retry gets the original result");
         assert!(does(3, b"one", b""));
-        assert!(!does(2, b"", b"two"), "the same command");
+        assert!(!does(2, b"", b"two"), "a retry gets the original result");
         assert!(does(4, b"", b"three"));
         assert_eq!((&known.get().0[..], known.since()), (&b"three"[..], Mono(5)));
     }

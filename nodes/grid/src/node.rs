@@ -1,11 +1,12 @@
-//! The node: its share of the Raft groups, the page memory that their tables live in, the metastorage,
-//! and what is done with each kind of request.
+//! The grid node: its Raft groups, the page memory for their tables, the metastorage and the
+//! request handlers.
 //!
-//! A batch goes to the primary of its partition, which locks its rows and has the partition's group carry
-//! it out under the lease that it had when it began. A new primary has the group refuse at once what was
-//! begun under a lease before its own. Whoever receives a batch and is not primary passes it on, with the
-//! lease that it goes by. Asked to stop, a node lets consensus end. Left out: transactions over several
-//! batches, and reads by key.
+//! A batch goes to its partition's primary. The primary locks the rows and submits the batch to the
+//! Raft group, under the lease that it held when the batch began. A new primary immediately fences
+//! batches begun under older leases. A node that is not the primary forwards the batch with the
+//! lease token that it knows. On shutdown, a node waits for its Raft groups to stop.
+//!
+//! Not supported: transactions across batches, and reads by key.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -39,22 +40,23 @@ use crate::rows::{self, Rows};
 use crate::updater::Updater;
 use crate::wire::{Refusal, Reply, Request};
 
-/// Threads that serve requests, write logs, run consensus and apply commands, by stripe.
+/// The names of the request threads, one per stripe. The log, Raft and apply threads follow.
 const SERVE: [&str; STRIPES] = ["serve1", "serve2", "serve3", "serve4"];
 const LOG: [&str; STRIPES] = ["log1", "log2", "log3", "log4"];
 const RAFT: [&str; STRIPES] = ["raft1", "raft2", "raft3", "raft4"];
 const APPLY: [&str; STRIPES] = ["apply1", "apply2", "apply3", "apply4"];
-/// Rows that a command enters into an index that is built.
+/// The number of rows that each `BuildIndex` command indexes.
 const BUILD_ROWS: u32 = 100;
-/// How often a node that waits for a primary looks for one.
+/// How often a request that waits for a primary checks for one.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// What of a partition this node has.
+/// This node's replica of a partition, with its Raft handles.
 struct Held {
     partition: Arc<Partition>,
     raft: Raft,
     caller: Caller,
-    /// The lease that the group was told of; who tells it keeps the others waiting.
+    /// The last lease token announced to the Raft group. Other tasks wait on the lock during an
+    /// announcement.
     announced: Turns<u64>,
 }
 
@@ -68,11 +70,11 @@ pub(crate) struct Node {
     known: Arc<Known>,
     links: Arc<Links>,
     serving: Vec<Thread>,
-    /// The length of the last body that stood for its rows, and its checksum.
+    /// The length and checksum of the last placeholder (all-zero) body.
     crc: Mutex<(usize, u32)>,
 }
 
-/// What Raft is to do for the grid, whichever group it is.
+/// Returns the Raft settings common to all of the grid's groups.
 fn raft_config(config: &Config, stripe: usize) -> raft_driver::Config {
     let mut raft = raft_driver::Config {
         heartbeat: config.heartbeat,
@@ -86,12 +88,12 @@ fn raft_config(config: &Config, stripe: usize) -> raft_driver::Config {
         apply_thread: Word(APPLY[stripe]),
         ..raft_driver::Config::default()
     };
-    // The log is one file: what leaves memory is written out elsewhere.
+    // Keep the log in one segment. `LogBuffer` flushes to separate files.
     raft.wal_segment.0 = 1 << 40;
     raft
 }
 
-/// Starts the group that knows the leases. What it writes is always synced.
+/// Starts the metastorage group, which stores the leases and fsyncs every write.
 async fn start_system(
     host: &Host,
     config: &Config,
@@ -112,7 +114,7 @@ async fn start_system(
     raft_driver::start(&host.below(folder), &raft, members, &[META], machine).await
 }
 
-/// What the groups of a node have in common.
+/// The state shared by a node's partition groups.
 struct Common<'a> {
     host: &'a Host,
     config: &'a Config,
@@ -125,7 +127,7 @@ struct Common<'a> {
 }
 
 impl Common<'_> {
-    /// Starts the groups of one driver, and yields where its log is.
+    /// Starts one Raft driver with its groups, and returns a handle to its log directory.
     async fn start(
         &self,
         share: &place::Share,
@@ -137,7 +139,7 @@ impl Common<'_> {
         let node = (&self.memory, &self.marks, &self.log);
         let make = |p: &u32| (*p, Arc::new(Partition::new(*p, node, thread.clone())));
         let partitions: BTreeMap<u32, Arc<Partition>> = share.partitions.iter().map(make).collect();
-        // What was written counts: a partition's log is synced when a checkpoint needs that.
+        // Acknowledge once written. A partition's log is fsynced when a checkpoint requires it.
         let raft_config = raft_driver::Config {
             ack_waits_flush: false,
             flush_interval: Duration::from_secs(3_600),
@@ -145,7 +147,7 @@ impl Common<'_> {
         };
         let groups: Vec<u32> = share.partitions.iter().map(|p| group(*p)).collect();
         let machine = |id| -> Box<dyn raft_driver::StateMachine> {
-            let partition = place::partition(id).expect("a partition's group");
+            let partition = place::partition(id).expect("the group belongs to a partition");
             Box::new(partitions[&partition].machine())
         };
         let all = share.members(*layout, members);
@@ -162,12 +164,14 @@ impl Common<'_> {
     }
 }
 
-/// Runs a node until it is stopped or its disk fails; called at each boot.
+/// Runs a node until it is stopped or its disk fails. Called at each boot.
 pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
     let nodes = members.all.len() as u64;
     config.validate().and_then(|()| config.fits(nodes)).map_err(invalid)?;
-    let me = members.get(members.me).ok_or_else(|| invalid("this host is no member".into()))?;
+    let me = members
+        .get(members.me)
+        .ok_or_else(|| invalid("this host is not a member of the cluster".into()))?;
     let partitions = config.partitions as u32;
     let replicas = config.replicas;
     let layout = Layout { nodes, partitions, replicas };
@@ -258,7 +262,7 @@ impl Node {
         ended
     }
 
-    /// Completes when all groups have ended, or something has failed.
+    /// Waits until all Raft groups have stopped, or a group or a checkpoint has failed.
     async fn ended(&self, mut checkpoints: oneshot::Receiver<io::Error>) -> io::Result<()> {
         let rafts = self.held.values().map(|held| &held.raft).chain([&self.system]);
         type Ending<'a> = Pin<Box<dyn Future<Output = io::Result<()>> + Send + 'a>>;
@@ -285,7 +289,7 @@ impl Node {
         .await
     }
 
-    /// States the leases that this node holds, whenever they change, and tells groups of new ones.
+    /// Emits this node's leases whenever they change, and announces new ones to their Raft groups.
     async fn watch(self: Arc<Self>) {
         let mut told = BTreeMap::new();
         loop {
@@ -304,7 +308,7 @@ impl Node {
                         let thread = &self.serving[place::stripe(partition)];
                         drop(thread.spawn("grid_announce", async move {
                             let Some(held) = own.held.get(&partition) else { return };
-                            // Whoever has a batch tells the group again if nobody answered.
+                            // If this times out, the next batch repeats the announcement.
                             let _ = own.announce(held, token).await;
                         }));
                     }
@@ -314,13 +318,14 @@ impl Node {
         }
     }
 
-    /// The present lease of a partition.
+    /// Returns the partition's lease if it is currently valid.
     fn lease(&self, partition: u32) -> Option<Lease> {
         let lease = self.known.get().1.0.get(partition as usize).copied();
         lease.filter(|lease| lease.holds(self.host.clock().wall()))
     }
 
-    /// Has a partition's group refuse what was begun under a lease before this one.
+    /// Announces `token` to the partition's Raft group, which then rejects batches begun under
+    /// older leases.
     async fn announce(&self, held: &Held, token: u64) -> Result<(), GaveUp> {
         let mut announced = held.announced.lock().await;
         if *announced < token {
@@ -345,7 +350,7 @@ impl Node {
         &self.serving[place::stripe(partition)]
     }
 
-    /// Carries out a request, on its thread.
+    /// Handles a request. Runs on the request's thread.
     pub(crate) async fn serve(&self, request: Request, body: Bytes) -> Reply {
         match &request {
             Request::Primaries => {
@@ -377,7 +382,7 @@ impl Node {
         }
     }
 
-    /// Does what only a partition's primary does, or has it done by that.
+    /// Handles a request that needs the partition's primary, forwarding it if that is another node.
     async fn as_primary(&self, partition: u32, request: &Request, body: Bytes) -> Reply {
         if u64::from(partition) >= self.config.partitions {
             return Reply::Refused(Refusal::Nonsense);
@@ -386,7 +391,7 @@ impl Node {
         let until = clock.now() + self.config.retry_timeout;
         let under = if let Request::Upsert { token, .. } = request { *token } else { 0 };
         let lease = loop {
-            // Whoever passed it on may have learnt of a new lease before this node.
+            // The forwarding node may have seen a new lease before this node has.
             match self.lease(partition).filter(|lease| lease.token >= under) {
                 Some(lease) => break lease,
                 None if clock.now() >= until => return Reply::Refused(Refusal::NotPrimary),
@@ -445,7 +450,8 @@ impl Node {
         Reply::Refused(Refusal::PrimaryChanged)
     }
 
-    /// The checksum of a body. Those that stand for as many rows are alike.
+    /// Returns the checksum of a body. It is cached for placeholder bodies, which are equal if
+    /// their lengths are.
     fn crc(&self, body: &Bytes) -> u32 {
         if !rows::is_derived(body) {
             return crc32fast::hash(body);
@@ -469,7 +475,7 @@ impl Node {
         Ok(Reply::Done)
     }
 
-    /// Reads a partition where its group is led, which need not be where its primary is.
+    /// Reads a partition on its Raft leader, which may differ from its primary.
     async fn scan(&self, held: &Held, passes: bool) -> Reply {
         let partition = held.partition.number;
         if held.raft.read(group(partition)).await.is_err() {
@@ -483,13 +489,13 @@ impl Node {
         let batches = held.partition.store().batches().to_vec();
         self.compare(held).await;
         for id in held.caller.replicas().filter(|id| *id != self.me) {
-            // Who does not answer now is not compared.
+            // A replica that does not respond is not verified.
             let _ = self.links.ask(id, &Request::Compare { partition }, Bytes::new()).await;
         }
         Reply::Rows(batches)
     }
 
-    /// Reads this node's replica of a partition from end to end, and says what is amiss.
+    /// Scans the local replica of a partition and emits the number of mismatches.
     async fn compare(&self, held: &Held) {
         let partition = held.partition.number;
         let mismatches = held.partition.mismatches();
@@ -499,7 +505,7 @@ impl Node {
         self.host.emit(GridEvent::Scanned { partition, rows, mismatches });
     }
 
-    /// Proposes what another node wants of a group that this one may lead.
+    /// Proposes another node's command to a Raft group that this node may lead.
     async fn command(&self, id: u32, context: &Bytes, body: Bytes) -> Reply {
         let held = place::partition(id).and_then(|partition| self.held.get(&partition));
         let raft = match held {

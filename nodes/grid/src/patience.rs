@@ -1,28 +1,28 @@
-//! How long one attempt at a Raft command waits for its answer. It begins with the response time-out,
-//! doubles when an attempt was given up or when half of all answers take seven tenths of it, and sinks
-//! slowly again. All attempts together have the retry time-out.
+//! The adaptive timeout for one attempt at a Raft command. It starts at `response_timeout`, and
+//! doubles when an attempt times out or the median latency reaches 70% of it. It then decays
+//! slowly. `retry_timeout` limits all attempts together.
 //!
-//! Left out: refusing commands because too many are under way to a peer.
-//! Source: Apache Ignite 3, `RaftGroupServiceImpl` with its adaptive response time-outs.
+//! Not modelled: rejecting commands when too many are in flight to a peer. Source: Apache Ignite 3,
+//! `RaftGroupServiceImpl` with its adaptive response timeouts.
 
 use std::time::Duration;
 
 use host::Mono;
 
-/// Answers that are remembered.
+/// The number of latency samples kept.
 const REMEMBERED: usize = 1_000;
-/// In how many steps of one per cent the longest time-out sinks to the shortest.
+/// The number of 1% decay steps in twice the maximum timeout. Together they halve the timeout.
 const STEPS: u32 = 68;
-/// How often the median is looked at: at each so many answers.
+/// The number of responses between checks of the median latency.
 const LOOK: u64 = 16;
 
-/// The time-out of one group's client.
+/// The per-attempt timeout of one Raft group's client.
 #[derive(Debug)]
 pub(crate) struct Patience {
     least: Duration,
     most: Duration,
     now: Duration,
-    /// When it last sank.
+    /// When the timeout last decayed.
     sank: Mono,
     answers: Vec<Duration>,
     count: u64,
@@ -35,7 +35,7 @@ impl Patience {
         Patience { least, most: most.max(least), now: least, sank: now, answers, count }
     }
 
-    /// How long the next attempt waits.
+    /// Applies any pending decay and returns the timeout for the next attempt.
     pub(crate) fn wait(&mut self, now: Mono) -> Duration {
         let every = self.most * 2 / STEPS;
         while self.now > self.least && !every.is_zero() && now.since(self.sank) >= every {
@@ -48,12 +48,12 @@ impl Patience {
         self.now
     }
 
-    /// An attempt was given up.
+    /// Doubles the timeout, up to the maximum.
     pub(crate) fn given_up(&mut self) {
         self.now = (self.now * 2).min(self.most);
     }
 
-    /// An attempt was answered.
+    /// Records the latency of a response.
     pub(crate) fn answered(&mut self, took: Duration) {
         let at = self.count as usize % REMEMBERED;
         match self.answers.get_mut(at) {
@@ -80,19 +80,19 @@ mod tests {
     }
 
     #[test]
-    fn it_doubles_up_to_the_whole_and_sinks_again() {
+    fn timeout_doubles_up_to_the_maximum_and_decays() {
         let mut patience = Patience::new(s(3), s(30), Mono(0));
         assert_eq!(patience.wait(Mono(0)), s(3));
         (0..5).for_each(|_| patience.given_up());
         assert_eq!(patience.wait(Mono(0)), s(30));
         let later = patience.wait(Mono(0) + s(60));
-        // 68 steps of one per cent are a half.
+        // 68 steps of 1% halve the timeout.
         assert!((s(14)..s(16)).contains(&later), "{later:?}");
         assert_eq!(patience.wait(Mono(0) + s(6_000)), s(3));
     }
 
     #[test]
-    fn slow_answers_lengthen_it_before_one_is_late() {
+    fn slow_responses_raise_the_timeout_before_it_expires() {
         let mut patience = Patience::new(s(3), s(30), Mono(0));
         (0..LOOK).for_each(|_| patience.answered(s(1)));
         assert_eq!(patience.wait(Mono(0)), s(3));

@@ -1,26 +1,27 @@
-//! Which nodes hold which partition, and by which Raft process. Partition p has its replicas on
-//! consecutive nodes, from the one of its number on, so that each node leads and stores as much as every
-//! other. Groups with the same nodes whose logs go through the same stripe share one driver: one log, one
+//! Assigns partitions to nodes and Raft drivers. A partition's replicas are on consecutive nodes,
+//! starting at the partition number modulo the node count, so all nodes lead and store equal
+//! amounts. Groups with the same nodes and the same stripe share one driver, with one log and one
 //! connection per peer.
 //!
-//! The stripes are threads that write logs and apply commands; partitions are dealt out over them. Left
-//! out: rebalancing; who has a partition never changes.
+//! A stripe is a set of threads that write logs and apply commands. Partitions are assigned to
+//! stripes round-robin. Not modelled: rebalancing. The placement never changes.
 
 use host::{Addr, Member, Members};
 
-/// Threads of each kind; as many as cores where the report measured.
+/// The number of threads of each kind. It equals the core count of the hosts in the `datastreamer`
+/// report.
 pub(crate) const STRIPES: usize = 4;
-/// The group that knows leases and tables.
+/// The id of the metastorage's Raft group, which stores leases and table metadata.
 pub const META: u32 = 1;
-/// Ports of drivers, counted from here.
+/// The first port used by Raft drivers.
 const PORT: u64 = 7_100;
 
-/// The group of a partition.
+/// Returns the Raft group id of a partition.
 pub(crate) fn group(partition: u32) -> u32 {
     partition + META + 1
 }
 
-/// The partition of a group other than the metastorage's.
+/// Returns the partition of a Raft group, or `None` for the metastorage.
 pub fn partition(group: u32) -> Option<u32> {
     group.checked_sub(META + 1)
 }
@@ -30,7 +31,7 @@ pub(crate) fn stripe(partition: u32) -> usize {
     partition as usize % STRIPES
 }
 
-/// How partitions lie on nodes.
+/// The placement of partitions on nodes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Layout {
     pub(crate) nodes: u64,
@@ -38,28 +39,28 @@ pub(crate) struct Layout {
     pub(crate) replicas: u64,
 }
 
-/// Groups that one driver serves.
+/// The partitions that one Raft driver serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Share {
-    /// The first of its nodes, counted from 0, and its stripe: its name among all.
+    /// The first replica node, counted from 0. Together with `stripe`, it identifies the driver.
     pub(crate) first: u64,
     pub(crate) stripe: usize,
     pub(crate) partitions: Vec<u32>,
 }
 
 impl Layout {
-    /// Ids of the nodes that hold a partition; the first is to lead it.
+    /// Returns the ids of a partition's replicas, the preferred leader first.
     pub(crate) fn replicas(&self, partition: u32) -> impl Iterator<Item = u64> + use<> {
         let nodes = self.nodes;
         let first = u64::from(partition) % self.nodes;
         (first..first + self.replicas).map(move |n| n % nodes + 1)
     }
 
-    /// What a node serves.
+    /// Returns node `me`'s partitions, grouped by Raft driver.
     pub(crate) fn shares(&self, me: u64) -> Vec<Share> {
         let mut shares: Vec<Share> = Vec::new();
         for partition in (0..self.partitions).filter(|p| self.replicas(*p).any(|n| n == me)) {
-            // All nodes have everything: then it matters to nobody who is first.
+            // If every node holds every partition, the first node is irrelevant.
             let first =
                 if self.replicas == self.nodes { 0 } else { u64::from(partition) % self.nodes };
             let stripe = stripe(partition);
@@ -73,7 +74,7 @@ impl Layout {
 }
 
 impl Share {
-    /// The members of its groups, with ports of its own.
+    /// Returns the members of this driver's groups, addressed at the driver's port.
     pub(crate) fn members(&self, layout: Layout, members: &Members) -> Members {
         let port = PORT + self.first * STRIPES as u64 + self.stripe as u64;
         let holds = |m: &&Member| layout.replicas(self.partitions[0]).any(|id| id == m.id);
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_node_has_as_much_as_every_other() {
+    fn partitions_are_spread_evenly() {
         for replicas in [1, 3, 5] {
             let layout = Layout { nodes: 5, partitions: 25, replicas };
             for me in 1..=5 {

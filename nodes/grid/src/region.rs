@@ -1,13 +1,14 @@
-//! Page memory: which pages are loaded, which of them are dirty, and which must go when there is no
-//! room. It holds flags; what pages say is kept beside them, if at all (`shelf`). A page is changed in
-//! memory and leaves for the disk with the next checkpoint; one that is changed again before the running
-//! checkpoint has written it is copied first, into a buffer of its own.
+//! Page state and eviction: which pages are loaded, which are dirty, and which to evict when memory
+//! is full. A page is only a set of flags here. Its bytes, if kept at all, are in `page_contents`.
+//! A page is modified in memory and written by the next checkpoint. If it is modified again before
+//! the running checkpoint has written it, it is first copied to the checkpoint buffer.
 //!
-//! Who finds no free frame takes another page's: the clock's hand passes over pages that were used since
-//! it last came by, and over dirty ones, which only a checkpoint may write. A page that the running
-//! checkpoint has not reached yet is written by whoever takes its frame. Left out: segments, each with a
-//! hand of its own, and the time of the lock that guards them. Source: Apache Ignite 3's persistent page
-//! memory with `replacementMode=CLOCK`.
+//! Eviction uses the CLOCK algorithm. The hand skips recently used pages, and dirty pages, which
+//! only a checkpoint may write. If the running checkpoint has not yet written the victim, the
+//! evicting thread writes it.
+//!
+//! Not modelled: segments with separate hands, and the cost of their lock. Source: Apache Ignite
+//! 3's persistent page memory with `replacementMode=CLOCK`.
 
 use crate::shelf::Shelf;
 
@@ -17,27 +18,28 @@ const LOADED: u8 = 1;
 const DIRTY: u8 = 2;
 /// Part of the running checkpoint, which has not written it yet.
 const LEAVING: u8 = 4;
-/// Its old contents wait in the checkpoint buffer.
+/// The page's old contents are in the checkpoint buffer.
 const COPIED: u8 = 8;
-/// Used since the hand came by.
+/// Accessed since the CLOCK hand last passed.
 const USED: u8 = 16;
 
-/// What a piece of work did to the memory, and what it still owes the disk.
+/// The effects of a unit of work on the page memory, including the disk I/O that it still requires.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Touched {
-    /// Pages that were clean.
+    /// The number of clean pages that became dirty.
     pub(crate) dirtied: u32,
-    /// Pages that have to be read.
+    /// The number of pages to read from disk.
     pub(crate) read: u32,
-    /// Pages that had to be written to make room, each with its file.
+    /// The evicted pages to write to disk, as (file, page).
     pub(crate) wrote: Vec<(u32, u32)>,
-    /// Pages that were copied into the checkpoint buffer.
+    /// The number of pages copied to the checkpoint buffer.
     pub(crate) copied: u32,
-    /// A page lost its frame.
+    /// Whether any page was evicted.
     pub(crate) replaced: bool,
 }
 
-/// The memory of one node. Files are those of its partitions, by number.
+/// The page flags and frames of one node. There is one file per local partition, addressed by
+/// index.
 #[derive(Debug)]
 pub(crate) struct Region {
     capacity: u32,
@@ -50,7 +52,7 @@ pub(crate) struct Region {
 }
 
 impl Region {
-    /// An empty memory of so many pages.
+    /// Creates an empty region of `capacity` pages.
     pub(crate) fn new(capacity: u32, files: usize) -> Region {
         let frames = Vec::new();
         let hand = 0;
@@ -61,32 +63,33 @@ impl Region {
         Region { capacity, files, shelves, frames, hand, dirty, buffered }
     }
 
-    /// Pages that were changed since the last checkpoint began.
+    /// The number of pages modified since the last checkpoint began.
     pub(crate) fn dirty(&self) -> u32 {
         self.dirty
     }
 
-    /// Whether a page was changed since then.
+    /// Whether a page was modified since the last checkpoint began.
     pub(crate) fn is_dirty(&self, file: usize, page: u32) -> bool {
         self.files[file][page as usize] & DIRTY != 0
     }
 
-    /// What the pages of a file say.
+    /// The page contents of a file.
     pub(crate) fn shelf(&self, file: usize) -> &Shelf {
         &self.shelves[file]
     }
 
-    /// The same, to be changed. A page is changed first, so that it can be copied.
+    /// The page contents of a file, mutably. Call `change` first, so that a page's old contents can
+    /// be copied.
     pub(crate) fn shelf_mut(&mut self, file: usize) -> &mut Shelf {
         &mut self.shelves[file]
     }
 
-    /// Pages in the checkpoint buffer.
+    /// The number of pages in the checkpoint buffer.
     pub(crate) fn buffered(&self) -> u32 {
         self.buffered
     }
 
-    /// A new page of a file, which is dirty.
+    /// Appends a new dirty page to a file and returns its number.
     pub(crate) fn grow(&mut self, file: usize, out: &mut Touched) -> u32 {
         let page = self.files[file].len() as u32;
         self.files[file].push(0);
@@ -95,13 +98,13 @@ impl Region {
         page
     }
 
-    /// A page that was there before the process began, and lies on disk.
+    /// Appends a page that was on disk before the boot, without loading it, and returns its number.
     pub(crate) fn recall(&mut self, file: usize) -> u32 {
         self.files[file].push(0);
         self.files[file].len() as u32 - 1
     }
 
-    /// Reads a page.
+    /// Marks a page as used, loading it if necessary.
     pub(crate) fn look(&mut self, file: usize, page: u32, out: &mut Touched) {
         if self.files[file][page as usize] & LOADED == 0 {
             out.read += 1;
@@ -110,7 +113,7 @@ impl Region {
         self.files[file][page as usize] |= USED;
     }
 
-    /// Changes a page.
+    /// Marks a page as dirty, first copying it if the running checkpoint has yet to write it.
     pub(crate) fn change(&mut self, file: usize, page: u32, out: &mut Touched) {
         self.look(file, page, out);
         let flags = &mut self.files[file][page as usize];
@@ -127,7 +130,7 @@ impl Region {
         }
     }
 
-    /// Gives a page a frame.
+    /// Loads a page into a frame, evicting another page if necessary.
     fn admit(&mut self, file: usize, page: u32, out: &mut Touched) {
         let frame = (file as u32, page);
         if self.frames.len() < self.capacity as usize {
@@ -139,10 +142,10 @@ impl Region {
         self.files[file][page as usize] |= LOADED | USED;
     }
 
-    /// Takes a frame from the page that deserves it least.
+    /// Evicts a page by the CLOCK algorithm and returns its frame.
     fn free_frame(&mut self, out: &mut Touched) -> usize {
         out.replaced = true;
-        // Once around clears every mark of use, and twice finds whatever is not dirty.
+        // The first pass clears all `USED` flags, so the second finds any clean page.
         for _ in 0..2 * self.frames.len() {
             let at = self.hand;
             self.hand = (at + 1) % self.frames.len();
@@ -158,10 +161,10 @@ impl Region {
                 return at;
             }
         }
-        panic!("{} of {} pages are dirty: the hard limit was passed", self.dirty, self.capacity);
+        panic!("{} of {} pages are dirty: the hard limit was exceeded", self.dirty, self.capacity);
     }
 
-    /// A checkpoint begins: the dirty pages of each file, in order.
+    /// Starts a checkpoint and returns each file's dirty pages in order.
     pub(crate) fn begin_checkpoint(&mut self) -> Vec<Vec<u32>> {
         debug_assert_eq!(self.buffered, 0, "one checkpoint at a time");
         self.dirty = 0;
@@ -176,12 +179,12 @@ impl Region {
         self.files.iter_mut().map(of).collect()
     }
 
-    /// Whether the old contents of a page wait in the checkpoint buffer.
+    /// Whether a page's old contents are in the checkpoint buffer.
     pub(crate) fn is_copied(&self, file: usize, page: u32) -> bool {
         self.files[file][page as usize] & COPIED != 0
     }
 
-    /// The checkpoint has written these pages.
+    /// Records that the checkpoint has written `pages`, and frees their copies.
     pub(crate) fn written(&mut self, file: usize, pages: &[u32]) {
         for page in pages {
             let flags = &mut self.files[file][*page as usize];
@@ -200,7 +203,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_page_that_is_leaving_is_copied_once() {
+    fn page_awaiting_checkpoint_is_copied_once() {
         let mut region = Region::new(10, 1);
         let mut touched = Touched::default();
         let page = region.grow(0, &mut touched);
@@ -219,8 +222,8 @@ mod tests {
     }
 
     proptest! {
-        /// However pages are used, as many are loaded as there are frames at most, a dirty one stays, and
-        /// what was lost is read again.
+        /// For any access pattern, loaded pages never outnumber frames, dirty pages stay loaded,
+        /// and evicted pages are read again.
         #[test]
         fn no_dirty_page_is_lost(steps in prop::collection::vec((0u8..4, 0u32..40), 1..300)) {
             let mut region = Region::new(20, 2);

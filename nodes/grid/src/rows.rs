@@ -1,13 +1,14 @@
-//! What a row is, and how many of them travel together. A row of the table is a function of its number:
-//! key, payload (of a kilobyte, if nobody says otherwise), indexed integer and time. So a batch says which
-//! rows it holds by their numbers alone, one or two bytes for each, and carries as many bytes behind that
-//! as the rows would have; those are zeroes, which all batches of a run share. A run may also write its
-//! rows out, to show that this makes no difference.
+//! Rows and batches of rows. A row is a function of its number: key, payload (1 KB by default),
+//! indexed integer and timestamp. A batch therefore lists only row numbers, at one or two bytes
+//! each, followed by a body as large as the real rows. The body is a placeholder of zeroes, shared
+//! by all batches of a run. A run can also materialise its rows (send their real bytes), to show
+//! that the result is the same.
 //!
-//! Rows spread over partitions by their key's hash. The indexed column is random, so neighbours in the
-//! stream are strangers in its index, and so they are in that of the keys. Left out: rows that are
-//! changed or removed. Source: the table of the report `datastreamer` (ID "Primary Key n", 1 KB of text, a
-//! random integer, a timestamp).
+//! Rows are assigned to partitions by key hash. The indexed column is random, so consecutive rows
+//! are far apart in both the secondary index and the key index.
+//!
+//! Not modelled: updates and deletes. Source: the table in the `datastreamer` report (ID "Primary
+//! Key n", 1 KB of text, a random integer, a timestamp).
 
 use std::sync::LazyLock;
 
@@ -16,28 +17,28 @@ use std::ops::RangeInclusive;
 use bytes::{BufMut, Bytes, BytesMut};
 use raft_driver::rope::Numbers;
 
-/// Bytes of a row as it travels and lies in the log, where a load does not say otherwise.
+/// The default size of a row in messages and in the log, in bytes.
 pub const ROW_BYTES: u64 = 1_100;
-/// The fewest: what is there besides the payload.
+/// The minimum row size: the fields other than the payload.
 pub const ROW_BYTES_MIN: u64 = 64;
-/// The most: a row lies on one page.
+/// The maximum row size. A row must fit on one page.
 pub const ROW_BYTES_MAX: u64 = 16_000;
-/// The most rows of a batch: longer bodies are not proposed.
+/// The maximum number of rows in a batch. Larger bodies are not proposed.
 pub const ROWS_MAX: u64 = 25_000;
 
-/// The most bytes of a batch.
+/// The maximum size of a batch's body, in bytes.
 pub const BODY_MAX: u64 = ROWS_MAX * ROW_BYTES;
 
-/// Made when they are first needed: as a constant they would be half of the program's file.
+/// Allocated lazily. As a constant it would make up half of the binary.
 static ZEROES: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; BODY_MAX as usize]);
 
-/// What a row's number is mixed with for each thing that hangs on it.
+/// The salts that are mixed with a row's number, one per derived value.
 const KEY: u64 = 0x6b65_7900;
 const COLUMN: u64 = 0x636f_6c00;
 const VERSION: u64 = 0x7665_7200;
 const DIGEST: u64 = 0x7375_6d00;
 
-/// Splitmix64's finisher: a bijection with good avalanche.
+/// Splitmix64's finaliser: a bijection with good avalanche.
 fn mix(row: u64, what: u64) -> u64 {
     let mut z = row.wrapping_add(what).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -45,7 +46,7 @@ fn mix(row: u64, what: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The hash of a row's key: its place in the index of keys.
+/// Returns the hash of a row's key, which is its position in the key index.
 pub fn key_hash(row: u64) -> u32 {
     mix(row, KEY) as u32
 }
@@ -55,32 +56,34 @@ pub fn partition(row: u64, partitions: u32) -> u32 {
     (((mix(row, KEY) >> 32) * u64::from(partitions)) >> 32) as u32
 }
 
-/// The place of a row's versions: rows get random ids.
+/// Returns a row's position in the version tree. Rows get random ids.
 pub fn version(row: u64) -> u32 {
     mix(row, VERSION) as u32
 }
 
-/// The value of the indexed column: its place in the secondary index.
+/// Returns the value of a row's indexed column, which is its position in the secondary index.
 pub fn column(row: u64) -> u32 {
     (mix(row, COLUMN) >> 32) as u32
 }
 
-/// What a row adds to the digest of a set of rows.
+/// Returns a row's contribution to the digest of a set of rows.
 pub fn digest(row: u64) -> u64 {
     mix(row, DIGEST)
 }
 
-/// As many bytes as so many rows have.
+/// Returns a placeholder body of zeroes for `rows` rows of the default size.
 pub fn body(rows: u32) -> Bytes {
     body_of(rows, ROW_BYTES)
 }
 
-/// As many bytes as so many rows of this size have; `BODY_MAX` at most.
+/// Returns a placeholder body of zeroes for `rows` rows of `row_bytes` each. The total must not
+/// exceed [`BODY_MAX`].
 pub fn body_of(rows: u32, row_bytes: u64) -> Bytes {
     Bytes::from_static(&ZEROES[..(u64::from(rows) * row_bytes) as usize])
 }
 
-/// Bytes of each row of a body; `None` if it does not hold so many rows of one size.
+/// Returns the size of each row in `body`, or `None` if it does not divide into `rows` rows of a
+/// valid size.
 pub fn size_of(rows: u32, body: &[u8]) -> Option<u64> {
     let all = body.len() as u64;
     let rows = u64::from(rows);
@@ -89,19 +92,19 @@ pub fn size_of(rows: u32, body: &[u8]) -> Option<u64> {
     (one * rows == all && allowed.contains(&one)).then_some(one)
 }
 
-/// Whether a body stands for its rows and does not hold them.
+/// Returns whether `body` is a placeholder of zeroes rather than real row contents.
 pub fn is_derived(body: &[u8]) -> bool {
     body.first() == Some(&0)
 }
 
-/// A row as it is: key, text, integer and time.
+/// Returns a row's real contents at the default size: key, text, integer and timestamp.
 pub fn written(row: u64) -> Vec<u8> {
     written_in(row, ROW_BYTES)
 }
 
-/// A row of this size: its text is longer or shorter.
+/// Returns a row's real contents, with the text sized so that the row is `row_bytes` long.
 pub fn written_in(row: u64, row_bytes: u64) -> Vec<u8> {
-    // What else a row has is 76 bytes long at most.
+    // The other fields take at most 76 bytes.
     let text = "A".repeat(row_bytes.saturating_sub(76) as usize);
     let integer = column(row);
     let mut out = format!("Primary Key {row}|{text}{row}|{integer}|{row}").into_bytes();
@@ -109,7 +112,7 @@ pub fn written_in(row: u64, row_bytes: u64) -> Vec<u8> {
     out
 }
 
-/// Rows of one partition in ascending order, by number.
+/// A batch of one partition's rows, stored as ascending row numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rows {
     first: u64,
@@ -120,17 +123,17 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// How many there are; at least one.
+    /// The number of rows, at least one.
     pub fn count(&self) -> u32 {
         self.count
     }
 
-    /// The first and the last.
+    /// The range from the first row number to the last.
     pub fn span(&self) -> RangeInclusive<u64> {
         self.first..=self.last
     }
 
-    /// All of them in order.
+    /// Iterates over the row numbers in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u64> + '_ {
         let mut row = self.first;
         let mut steps = self.steps.as_ref();
@@ -140,19 +143,19 @@ impl Rows {
         }))
     }
 
-    /// Their contents, one after another.
+    /// Returns the rows' concatenated contents at the default row size.
     pub fn written(&self) -> Bytes {
         self.written_in(ROW_BYTES)
     }
 
-    /// Their contents as rows of this size.
+    /// Returns the rows' concatenated contents at `row_bytes` per row.
     pub fn written_in(&self, row_bytes: u64) -> Bytes {
         let mut out = BytesMut::with_capacity(self.count as usize * row_bytes as usize);
         self.iter().for_each(|row| out.put_slice(&written_in(row, row_bytes)));
         out.freeze()
     }
 
-    /// Of a body for these rows the part that belongs to some of them.
+    /// Extracts the bytes of the rows in `subset` from `body`, the body of this batch.
     pub fn part(&self, of: &Rows, body: &Bytes) -> Bytes {
         let row_bytes = body.len() / self.count as usize;
         if is_derived(body) || of.count == self.count {
@@ -168,7 +171,7 @@ impl Rows {
         out.freeze()
     }
 
-    /// How many of these rows a body does not hold as they were written.
+    /// Counts the rows whose bytes in `body` are corrupt. Returns 0 for a placeholder body.
     pub fn amiss(&self, body: &[u8]) -> u64 {
         if is_derived(body) {
             return 0;
@@ -178,7 +181,7 @@ impl Rows {
         there.filter(|(row, bytes)| written_in(*row, row_bytes as u64) != *bytes).count() as u64
     }
 
-    /// Appends them to a message.
+    /// Appends the encoded row numbers to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
         out.put_u64_le(self.first);
         out.put_u64_le(self.last);
@@ -187,8 +190,8 @@ impl Rows {
         out.put_slice(&self.steps);
     }
 
-    /// Reads them from the end of a message and shares its bytes. `None` if that is nothing that
-    /// `encode` makes.
+    /// Decodes a batch that spans from offset `at` to the end of `message`, without copying.
+    /// Returns `None` if it is malformed.
     pub fn decode(message: &Bytes, at: usize) -> Option<Rows> {
         let mut n = Numbers(message.get(at..)?);
         let first = n.u64()?;
@@ -220,7 +223,7 @@ impl Rows {
     }
 }
 
-/// The next varint; `None` at the end, or if there is none.
+/// Reads the next varint. Returns `None` at the end of the input or if it is malformed.
 fn take_step(steps: &mut &[u8]) -> Option<u64> {
     let mut step = 0;
     for shift in (0..64).step_by(7) {
@@ -234,7 +237,7 @@ fn take_step(steps: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// Rows that gather for one partition.
+/// Collects one partition's rows into a [`Rows`] batch.
 #[derive(Debug, Default)]
 pub struct Gathering {
     first: u64,
@@ -244,7 +247,7 @@ pub struct Gathering {
 }
 
 impl Gathering {
-    /// Adds a row, which comes after all that are there.
+    /// Adds a row, whose number must be greater than all added so far.
     pub fn push(&mut self, row: u64) {
         if self.count == 0 {
             self.first = row;
@@ -260,12 +263,12 @@ impl Gathering {
         self.count += 1;
     }
 
-    /// How many have gathered.
+    /// The number of rows collected.
     pub fn count(&self) -> u32 {
         self.count
     }
 
-    /// Takes all; `None` if there are none.
+    /// Returns the collected rows and resets the builder, or `None` if it is empty.
     pub fn take(&mut self) -> Option<Rows> {
         let Gathering { first, last, count, steps } = std::mem::take(self);
         (count > 0).then(|| Rows { first, last, count, steps: steps.into() })
@@ -279,7 +282,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn rows_spread_evenly_and_apart() {
+    fn rows_spread_evenly_over_partitions_and_keys() {
         let mut counts = [0u32; 25];
         (0..100_000).for_each(|row| counts[partition(row, 25) as usize] += 1);
         assert!(counts.iter().all(|n| (3_700..4_300).contains(n)), "{counts:?}");
@@ -289,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_has_the_size_that_was_asked_for() {
+    fn row_has_the_requested_size() {
         for size in [ROW_BYTES_MIN, ROW_BYTES, ROW_BYTES_MAX] {
             let row = written_in(9_999_999_999, size);
             assert!(row.len() as u64 == size && row.trim_ascii_end().ends_with(b"|9999999999"));
@@ -303,21 +306,21 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rows_travel_as_they_are(rows in prop::collection::btree_set(0u64..1 << 40, 1..50)) {
+        fn rows_round_trip(rows in prop::collection::btree_set(0u64..1 << 40, 1..50)) {
             let mut gathering = Gathering::default();
             rows.iter().for_each(|row| gathering.push(*row));
-            let batch = gathering.take().expect("some");
+            let batch = gathering.take().expect("the batch is not empty");
             prop_assert_eq!(gathering.take(), None);
             let mut message = BytesMut::from(&b"head"[..]);
             batch.encode(&mut message);
-            let read = Rows::decode(&message.freeze(), 4).expect("as encoded");
+            let read = Rows::decode(&message.freeze(), 4).expect("the encoded batch decodes");
             prop_assert_eq!(read.iter().collect::<BTreeSet<_>>(), rows);
             prop_assert_eq!(read, batch);
         }
 
-        /// A part of rows that were written out is as if it had been written out alone.
+        /// Bytes extracted from a materialised batch equal those of the subset materialised alone.
         #[test]
-        fn a_part_has_its_own_contents(
+        fn extracted_subset_has_the_right_contents(
             rows in prop::collection::btree_map(0u64..99, any::<bool>(), 1..20),
             size in prop_oneof![Just(ROW_BYTES), ROW_BYTES_MIN..=2_000],
         ) {
@@ -326,7 +329,7 @@ mod tests {
                 rows.for_each(|row| gathering.push(row));
                 gathering.take()
             };
-            let all = gathered(&mut rows.keys().copied()).expect("some");
+            let all = gathered(&mut rows.keys().copied()).expect("the batch is not empty");
             let some = gathered(&mut rows.iter().filter(|(_, there)| **there).map(|(row, _)| *row));
             if let Some(some) = some {
                 let part = all.part(&some, &all.written_in(size));
@@ -339,9 +342,9 @@ mod tests {
             prop_assert_eq!(all.amiss(&harmed), 1);
         }
 
-        /// Whatever arrives is refused or read, and what is read is in order.
+        /// Arbitrary input is either rejected or decodes to sorted rows.
         #[test]
-        fn noise_does_no_harm(mut noise in prop::collection::vec(any::<u8>(), 0..60), len in 0u32..40) {
+        fn random_bytes_are_rejected_or_decode_to_valid_rows(mut noise in prop::collection::vec(any::<u8>(), 0..60), len in 0u32..40) {
             if noise.len() >= 24 {
                 noise[20..24].copy_from_slice(&len.to_le_bytes());
             }

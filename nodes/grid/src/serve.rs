@@ -1,6 +1,8 @@
-//! Connections that others make to a node. Each request has a task of its own, on the thread of its
-//! partition; replies leave in the order in which they are ready. Who sends what is no request is cut off.
-//! Left out: limits on how much a connection may ask for at once; clients bound that themselves (`stream`).
+//! Incoming connections. Each request runs in its own task on its partition's thread, and replies
+//! are sent in order of completion. A malformed request closes the connection.
+//!
+//! Not modelled: a limit on concurrent requests per connection. Clients enforce their own (see
+//! `stream`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +16,7 @@ use crate::wire::{Reply, Request};
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
-/// Serves whoever connects.
+/// Accepts and serves connections forever.
 pub(crate) async fn accept(node: Arc<Node>, listener: Listener) {
     loop {
         match listener.accept().await {

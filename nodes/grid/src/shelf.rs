@@ -1,11 +1,12 @@
-//! What pages say, where a load has its rows written out. A row lies on its page of the table byte for byte
-//! as it came; an entry of an index is its key, its row and a filler up to the length that the format has.
-//! When a leaf is cut, its entries move. A page ends with a checksum, which whoever brings pages from a
-//! checkpoint to their place compares.
+//! The bytes of pages, kept only if the workload materialises its rows. A row is stored on its
+//! table page exactly as received. An index entry is a key and a row number, padded to the format's
+//! length. When a leaf splits, its entries move. Each page ends with a checksum, which the
+//! compactor verifies.
 //!
-//! Where rows are derived nothing is kept, and pages are written as zeroes. Both must come to the same run:
-//! then pages hold what the arithmetic of `store` and `tree` says they do. Left out: headers and slots, for
-//! which that leaves room, and inner pages.
+//! With placeholder rows nothing is kept, and pages are written as zeroes. Both modes must produce
+//! the same run, which shows that the arithmetic in `store` and `tree` matches real page contents.
+//! Not modelled: inner pages, and headers and slots (though the arithmetic reserves space for
+//! them).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,54 +15,54 @@ use host::Chunks;
 
 use crate::PAGE;
 
-/// Bytes of a page before its checksum.
+/// The usable bytes of a page, excluding its checksum.
 pub(crate) const ROOM: usize = PAGE as usize - 4;
-/// What an entry has behind its key and its row.
+/// The byte that pads an index entry after its key and row number.
 const FILLER: u8 = b'.';
 
 static ZEROES: [u8; 64 * PAGE as usize] = [0; 64 * PAGE as usize];
 
-/// As many bytes as so many pages have, 64 at most.
+/// Returns `pages` pages of zeroes, at most 64.
 pub(crate) fn zeroes(pages: usize) -> Chunks {
     Bytes::from_static(&ZEROES[..pages * PAGE as usize]).into()
 }
 
-/// What the pages of one file say.
+/// The contents of one file's pages.
 #[derive(Debug, Default)]
 pub(crate) struct Shelf {
     pages: Vec<Vec<u8>>,
-    /// What pages said that were changed before the running checkpoint had written them.
+    /// The old contents of pages that changed before the running checkpoint wrote them.
     old: BTreeMap<u32, Vec<u8>>,
 }
 
 impl Shelf {
-    /// Whether pages say anything.
+    /// Whether any page contents are stored.
     pub(crate) fn is_kept(&self) -> bool {
         !self.pages.is_empty()
     }
 
-    /// Adds bytes to a page.
+    /// Appends bytes to a page.
     ///
     /// # Panics
-    /// If they do not fit: then the page was to be cut before.
+    /// If they do not fit, which means that the page should have been split.
     pub(crate) fn put(&mut self, page: u32, bytes: &[u8]) {
         let at = page as usize;
         if self.pages.len() <= at {
             self.pages.resize(at + 1, Vec::new());
         }
         let there = self.pages[at].len();
-        assert!(there + bytes.len() <= ROOM, "page {page} has no room behind {there} bytes");
+        assert!(there + bytes.len() <= ROOM, "page {page} has no room after {there} bytes");
         self.pages[at].extend_from_slice(bytes);
     }
 
-    /// Adds an entry of so many bytes to a page of an index.
+    /// Appends an index entry of `len` bytes to a page.
     pub(crate) fn enter(&mut self, page: u32, len: usize, key: u32, row: u64) {
         let mut entry = [key.to_le_bytes().as_slice(), &row.to_le_bytes()].concat();
         entry.resize(len, FILLER);
         self.put(page, &entry);
     }
 
-    /// Moves the entries of a page whose keys belong to another.
+    /// Splits a page: moves the entries whose keys satisfy `moves` from page `from` to page `to`.
     pub(crate) fn part(&mut self, from: u32, to: u32, len: usize, moves: impl Fn(u32) -> bool) {
         let all = std::mem::take(&mut self.pages[from as usize]);
         for entry in all.chunks(len) {
@@ -70,12 +71,13 @@ impl Shelf {
         }
     }
 
-    /// So many bytes of a page, from this one on.
+    /// Returns `len` bytes of a page, starting at offset `from`.
     pub(crate) fn piece(&self, page: u32, from: usize, len: usize) -> Option<&[u8]> {
         self.pages.get(page as usize)?.get(from..from + len)
     }
 
-    /// How many of these entries (page, key, row) are not there, and how many others are on these pages.
+    /// Counts the `expected` entries (page, key, row) that are missing, plus the unexpected entries
+    /// on `pages`.
     pub(crate) fn misplaced(
         &self,
         pages: impl Iterator<Item = u32>,
@@ -95,19 +97,20 @@ impl Shelf {
         (there - known) + (expected.len() as u64).saturating_sub(known)
     }
 
-    /// A page is about to be changed that the running checkpoint has yet to write.
+    /// Saves a page's contents before it changes, because the running checkpoint has yet to write
+    /// it.
     pub(crate) fn keep(&mut self, page: u32) {
         if let Some(bytes) = self.pages.get(page as usize) {
             self.old.insert(page, bytes.clone());
         }
     }
 
-    /// The checkpoint has written a page that was changed meanwhile.
+    /// Drops a page's saved copy once the checkpoint has written it.
     pub(crate) fn forget(&mut self, page: u32) {
         self.old.remove(&page);
     }
 
-    /// What a checkpoint writes for pages: what they said when it began. At most 64.
+    /// Returns up to 64 pages as they were when the checkpoint began, with checksums.
     pub(crate) fn contents(&self, pages: &[u32]) -> Chunks {
         if !self.is_kept() {
             return zeroes(pages.len());
@@ -124,7 +127,7 @@ impl Shelf {
         all
     }
 
-    /// Pages among these, as read from a disk, that are not as they were written.
+    /// Counts the pages in `read` whose checksum is wrong.
     pub(crate) fn harmed(&self, read: &Chunks) -> u64 {
         if !self.is_kept() {
             return 0;
@@ -142,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_move_when_a_page_is_cut() {
+    fn entries_move_when_a_page_splits() {
         let mut shelf = Shelf::default();
         (0..10).for_each(|row| shelf.enter(3, 28, row as u32 * 10, row));
         shelf.part(3, 5, 28, |key| key >= 50);
@@ -151,13 +154,13 @@ mod tests {
         };
         let right = of([3, 3, 3, 3, 3, 5, 5, 5, 5, 5]);
         assert_eq!(shelf.misplaced([3, 5].into_iter(), 28, &right), 0);
-        // One that is elsewhere is missing in one place and too many in the other.
+        // A misplaced entry counts twice: missing on one page and extra on the other.
         let wrong = of([3, 3, 3, 3, 5, 5, 5, 5, 5, 5]);
         assert_eq!(shelf.misplaced([3, 5].into_iter(), 28, &wrong), 2);
     }
 
     #[test]
-    fn a_checkpoint_writes_what_pages_said_when_it_began() {
+    fn checkpoint_writes_pages_as_they_were_at_its_start() {
         let mut shelf = Shelf::default();
         shelf.put(0, b"one");
         let before = shelf.contents(&[0]);
@@ -175,7 +178,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "has no room")]
-    fn a_page_takes_no_more_than_it_has() {
+    fn overfilling_a_page_panics() {
         let mut shelf = Shelf::default();
         (0..15).for_each(|_| shelf.put(0, &[7; 1_100]));
     }

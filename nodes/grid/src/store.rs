@@ -1,12 +1,14 @@
-//! One partition's table on one node: which rows it has, and in which pages they and their index entries
-//! lie. Rows are kept as the batches in which they came, by number and with the bytes that they travelled as;
-//! what a page holds follows from that. Rows that came written out are put on their pages, too (`shelf`).
+//! One partition's table on one node: its rows, and the pages that hold them and their index
+//! entries. Rows are stored as the batches in which they arrived (row numbers and body), and page
+//! contents are derived from those. Materialised rows are also copied to their pages (see
+//! `page_contents`).
 //!
-//! A row changes up to four pages: the last one of the table, which it shares with its neighbours, and
-//! wherever its versions, its key and its indexed column fall in their trees, which is anywhere; that is
-//! why an index that is there before the load costs more than one that is built afterwards. A row that is
-//! there already is left as it is. Left out: free lists, older versions and their removal. Source: Apache
-//! Ignite 3's persistent partitions; entries per page follow from its formats.
+//! A row changes up to four pages: the table's last page, which it shares with neighbouring rows,
+//! and a random leaf in each of the version, key and secondary index trees. This is why an index
+//! created before the load costs more than one built afterwards. An existing row is left unchanged.
+//!
+//! Not modelled: free lists, older row versions and their removal. Source: Apache Ignite 3's
+//! persistent partitions, whose formats determine the entries per page.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
@@ -19,22 +21,22 @@ use crate::rows::{self, Gathering, ROW_BYTES, Rows};
 use crate::shelf::{ROOM, Shelf};
 use crate::tree::Tree;
 
-/// What a row takes of a page besides its own bytes: a header and a slot. Of rows of 1,100 bytes a page
-/// has 14.
+/// The per-row overhead on a page: a header and a slot. A page holds 14 rows of 1,100 bytes.
 const ROW_EXTRA: u64 = 40;
-/// Entries on a page: of 40 bytes in the tree of versions, 42 in that of keys and 28 in that of the column.
+/// Entries per page. An entry takes 40 bytes in the version tree, 42 in the key index and 28 in the
+/// secondary index.
 const VERSIONS: u32 = (PAGE / 40) as u32;
 const KEYS: u32 = (PAGE / 42) as u32;
 const COLUMNS: u32 = (PAGE / 28) as u32;
 
-/// Who uses pages: commands that are new, or those from before the boot, whose pages are on disk.
+/// Whether a command is new, or is replayed from before the boot with its pages already on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
     New,
     Recalled,
 }
 
-/// A file of the page memory in somebody's hands.
+/// Exclusive access to one file of the page memory.
 pub(crate) struct Pages<'a> {
     pub(crate) region: &'a mut Region,
     pub(crate) file: usize,
@@ -77,14 +79,14 @@ impl Pages<'_> {
     }
 }
 
-/// Pages that are filled one after another.
+/// Pages that are filled sequentially.
 #[derive(Debug, Default)]
 struct Sequence {
     pages: Vec<u32>,
-    /// The first entry of each.
+    /// The index of the first entry on each page.
     firsts: Vec<u64>,
     entries: u64,
-    /// Bytes that are left on the last one.
+    /// The free bytes on the last page.
     room: u64,
 }
 
@@ -102,19 +104,19 @@ impl Sequence {
         self.entries += 1;
     }
 
-    /// The place among the pages of the one that holds an entry.
+    /// Returns the position in `pages` of the page that holds `entry`.
     fn place_of(&self, entry: u64) -> usize {
         self.firsts.partition_point(|first| *first <= entry) - 1
     }
 }
 
-/// An index that is built over rows that were there before it.
+/// The progress of building an index over existing rows.
 #[derive(Debug)]
 struct Building {
-    /// The batch after the one that is being entered, and of that the rows that are left, last first.
+    /// The next batch to index. `rows` holds the rest of the current batch in reverse order.
     batch: usize,
     rows: Vec<u64>,
-    /// Rows that are entered, and how many are to be.
+    /// The number of rows indexed so far, out of `total`.
     done: u64,
     all: u64,
 }
@@ -123,9 +125,9 @@ struct Building {
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     batches: Vec<Rows>,
-    /// What came with each.
+    /// The body of each batch.
     bodies: Vec<Bytes>,
-    /// The next row that is to be put on a page: its batch, and its place there.
+    /// The next row to put on a page, as (batch, position in the batch).
     next: (usize, usize),
     /// Batches by their first row.
     spans: BTreeMap<u64, usize>,
@@ -146,7 +148,7 @@ impl Store {
         self.rows
     }
 
-    /// A number that tables with equal rows share.
+    /// A digest that is equal for tables with the same rows.
     pub(crate) fn digest(&self) -> u64 {
         self.digest
     }
@@ -156,7 +158,8 @@ impl Store {
         &self.batches
     }
 
-    /// Adds rows; returns those that were not there. Their pages are touched by `place`, in this order.
+    /// Adds rows and returns those that are new. The caller must then call `place` for each, in
+    /// order.
     pub(crate) fn add(&mut self, batch: &Rows, body: &Bytes) -> Option<Rows> {
         let new = self.without_known(batch)?;
         self.bodies.push(batch.part(&new, body));
@@ -170,7 +173,7 @@ impl Store {
         Some(new)
     }
 
-    /// The rows that are in no batch yet; `None` if there are none.
+    /// Returns the rows of `batch` that are not stored yet, or `None` if all are.
     fn without_known(&self, batch: &Rows) -> Option<Rows> {
         let first = *batch.span().start();
         let last = *batch.span().end();
@@ -187,8 +190,8 @@ impl Store {
         new.take()
     }
 
-    /// Looks up the pages that rows are about to change. Trees are larger than the processor's caches, and
-    /// rows that are placed one by one wait for memory one by one; these reads wait together.
+    /// Prefetches the pages that `rows` will change. The trees exceed the CPU caches, so placing
+    /// rows one by one would serialise the cache misses. These reads overlap them.
     pub(crate) fn foresee(&self, rows: &[u64], pages: &Pages<'_>) {
         let of = |tree: &Option<Tree>, key: fn(u64) -> u32| {
             let Some(tree) = tree else { return };
@@ -200,7 +203,7 @@ impl Store {
         of(&self.column, rows::column);
     }
 
-    /// Touches the pages of a row that was added.
+    /// Updates the table and index pages for a row that was added.
     pub(crate) fn place(&mut self, row: u64, pages: &mut Pages<'_>) {
         self.put(pages);
         let versions = self.versions.get_or_insert_with(|| Tree::new(VERSIONS, pages.grow()));
@@ -212,12 +215,12 @@ impl Store {
         }
     }
 
-    /// Gives the next row its place on the last page of the table, and writes it there if it came written
-    /// out.
+    /// Allocates space for the next row on the table's last page, and copies it there if it is
+    /// materialised.
     fn put(&mut self, pages: &mut Pages<'_>) {
         let (batch, at) = self.next;
         let Some((rows, body)) = self.batches.get(batch).zip(self.bodies.get(batch)) else {
-            // Planted: it has one already.
+            // Only reached with an injected bug: the row has already been placed.
             return self.table.add(ROW_BYTES + ROW_EXTRA, pages);
         };
         let count = rows.count() as usize;
@@ -230,8 +233,7 @@ impl Store {
         self.next = if at + 1 == count { (batch + 1, 0) } else { (batch, at + 1) };
     }
 
-    /// Begins an index over the column. Rows that come are entered into it; those that are there follow
-    /// by `build`.
+    /// Creates the secondary index. New rows are indexed on insert, and existing rows by `build`.
     pub(crate) fn create_index(&mut self, pages: &mut Pages<'_>) {
         if self.column.is_none() {
             self.column = Some(Tree::new(COLUMNS, pages.grow()));
@@ -241,18 +243,18 @@ impl Store {
         }
     }
 
-    /// Whether rows that come are entered into an index over the column.
+    /// Whether the secondary index exists.
     pub(crate) fn is_indexed(&self) -> bool {
         self.column.is_some()
     }
 
-    /// Rows that `build` has left.
+    /// The number of rows that `build` has yet to index.
     #[cfg(test)]
     pub(crate) fn unindexed(&self) -> u64 {
         self.building.as_ref().map_or(0, |building| building.all - building.done)
     }
 
-    /// Enters the next so many rows into the index.
+    /// Adds the next `rows` existing rows to the secondary index.
     pub(crate) fn build(&mut self, rows: u64, pages: &mut Pages<'_>) {
         let (Some(building), Some(column)) = (&mut self.building, &mut self.column) else { return };
         for _ in 0..rows.min(building.all - building.done) {
@@ -271,7 +273,8 @@ impl Store {
         }
     }
 
-    /// Rows and entries that are not on the pages on which they should be, if pages say anything.
+    /// Counts the rows and index entries that are not on their expected pages. Returns 0 unless
+    /// pages are materialised.
     fn misplaced(&self, shelf: &Shelf) -> u64 {
         if !shelf.is_kept() {
             return 0;
@@ -290,7 +293,7 @@ impl Store {
             + of(column, rows::column)
     }
 
-    /// Rows that do not lie on their pages one behind the other, as they were sent.
+    /// Counts the rows whose bytes are not at the expected offset of their page.
     fn strayed(&self, shelf: &Shelf) -> u64 {
         let batches = self.batches.iter().zip(&self.bodies);
         let rows = batches.flat_map(|(rows, body)| {
@@ -311,18 +314,18 @@ impl Store {
         strayed
     }
 
-    /// Entries of all indices that are missing, or too many, and rows that are not as they were sent.
+    /// Counts missing or extra entries in all indices, plus corrupt rows.
     pub(crate) fn mismatches(&self, shelf: &Shelf) -> u64 {
         let bodies = self.batches.iter().zip(&self.bodies);
         let amiss: u64 = bodies.map(|(rows, body)| rows.amiss(body)).sum();
-        // Those that were only just added have no entries yet.
+        // Rows that were added but not yet placed have no entries.
         let placed = self.table.entries as usize;
         let rows = || self.batches.iter().flat_map(Rows::iter).take(placed);
         let keys = self.keys.as_ref();
         let versions = self.versions.as_ref();
         let keys = keys.map_or(0, |keys| keys.mismatches(rows().map(rows::key_hash)));
         let versions = versions.map_or(0, |all| all.mismatches(rows().map(rows::version)));
-        // Of an index that is being built nobody can say yet what it should hold.
+        // An index that is still being built cannot be verified.
         let column = self.column.as_ref().filter(|_| self.building.is_none());
         amiss
             + self.misplaced(shelf)
@@ -332,7 +335,7 @@ impl Store {
     }
 }
 
-/// Bytes of each row of a batch.
+/// Returns the size of each row in a batch.
 fn row_bytes(rows: &Rows, body: &Bytes) -> usize {
     body.len() / rows.count() as usize
 }
@@ -346,10 +349,10 @@ mod tests {
     fn batch(rows: impl IntoIterator<Item = u64>) -> Rows {
         let mut gathering = Gathering::default();
         rows.into_iter().for_each(|row| gathering.push(row));
-        gathering.take().expect("some")
+        gathering.take().expect("the batch is not empty")
     }
 
-    /// Lets a job use pages, and says what that did to the memory.
+    /// Runs `job` on the pages and returns its effects on the page memory.
     fn using(region: &mut Region, way: Way, job: impl FnOnce(&mut Pages<'_>)) -> Touched {
         let mut touched = Touched::default();
         job(&mut Pages { region, file: 0, way, touched: &mut touched });
@@ -364,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_costs_pages_all_over_the_place() {
+    fn secondary_index_dirties_all_its_leaves() {
         let dirtied = |indexed: bool| {
             let mut store = Store::default();
             let mut region = Region::new(100_000, 1);
@@ -375,8 +378,8 @@ mod tests {
             region.begin_checkpoint();
             load(&mut store, &mut region, Way::New, batch(160_000..170_000)).dirtied
         };
-        // 715 pages of the table, and all leaves of versions and keys, of which there are 512 each:
-        // random keys fill all leaves at about the same time, and these are four fifths full. So are the
+        // Expect 715 table pages, plus all 512 leaves of both the version and the key tree. Random
+        // keys fill all leaves at about the same rate, and these are 80% full, as are the secondary
         // index's.
         let without = dirtied(false);
         let with = dirtied(true);
@@ -385,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_that_is_built_later_holds_the_same() {
+    fn index_built_later_has_the_same_entries() {
         let mut store = Store::default();
         let mut region = Region::new(10_000, 1);
         load(&mut store, &mut region, Way::New, batch((0..9_000).step_by(3)));
@@ -410,7 +413,8 @@ mod tests {
         assert_eq!((touched.read, touched.dirtied), (3, 3));
     }
 
-    /// Small rows share a page by the hundred, large ones have one alone, and each size is read back.
+    /// Hundreds of small rows share a page, a large row fills one alone, and every size reads back
+    /// intact.
     #[test]
     fn rows_of_any_size_fill_pages() {
         let mut store = Store::default();
@@ -430,7 +434,7 @@ mod tests {
     }
 
     proptest! {
-        /// However batches overlap, each row is there once, and so are its entries.
+        /// However batches overlap, each row and each of its index entries is stored once.
         #[test]
         fn a_row_is_added_once(
             batches in prop::collection::vec(prop::collection::btree_set(0u64..300, 1..30), 1..20),
@@ -447,7 +451,7 @@ mod tests {
             prop_assert_eq!(there.len(), all.len());
             prop_assert_eq!(there.into_iter().collect::<BTreeSet<_>>(), all);
             prop_assert_eq!(store.mismatches(region.shelf(0)), 0);
-            // One entry too many on the first page behind the table's.
+            // Add a spurious entry to the first page after the table's.
             region.shelf_mut(0).enter(1, 40, 7, 7);
             prop_assert_eq!(store.mismatches(region.shelf(0)), 1);
         }

@@ -1,71 +1,71 @@
-//! What a client that loads the table records beside its operations: how many rows are on their way, when
-//! it was through, and what of its rows is there afterwards. `in_flight_allowed`, `rows_readable`,
-//! `table_loaded` and the measures of `streams` rest on that.
+//! Events that a table-loading client emits in addition to its operations: rows in flight,
+//! completion, and which rows are readable afterwards. The checks `in_flight_allowed`,
+//! `rows_readable` and `table_loaded` and the `streams` metrics use them.
 
 host::events! {
-    /// A fact about a client.
+    /// An event emitted by a client that loads the table.
     #[derive(Copy)]
     pub enum StreamEvent: "stream" {
-        /// The load begins.
+        /// The client started streaming rows.
         Began = "stream_begun" {
-            /// Bytes of a row.
+            /// The size of a row in bytes.
             row_bytes: u64,
         } => Detail, "streams rows of {row_bytes} bytes";
-        /// A batch is complete and waits to be sent.
+        /// A batch is complete and queued for sending.
         Enlisted = "batch_enlisted" {
-            /// Its partition.
+            /// The batch's partition.
             partition: u32,
-            /// Its rows.
+            /// The number of rows in the batch.
             rows: u64,
-            /// Rows that were made and are not done.
+            /// The number of rows produced but not yet completed.
             in_flight: u64,
-            /// The most that the client's settings allow: for each partition so far as many pages as it may
-            /// have operations.
+            /// The most rows in flight that the client's settings allow: one batch per permitted
+            /// parallel operation, for each partition used so far.
             allowed: u64 = untold,
-        } => Fine, "{rows} rows for partition {partition}, {in_flight} on their way";
-        /// A batch is over.
+        } => Fine, "queued {rows} rows for partition {partition}, {in_flight} in flight";
+        /// A batch finished, successfully or not.
         Over = "batch_over" {
-            /// Its partition.
+            /// The batch's partition.
             partition: u32,
-            /// Its rows.
+            /// The number of rows in the batch.
             rows: u64,
-            /// Whether it is done.
+            /// Whether the batch was acknowledged.
             done: bool,
-            /// How often it was sent.
+            /// The number of times the batch was sent.
             attempts: u64,
-        } => Fine, "{rows} rows of partition {partition} {}, sent {attempts} times",
-            if *done { "done" } else { "not done" };
-        /// All rows were sent and answered.
+        } => Fine, "batch of {rows} rows for partition {partition} {} on attempt {attempts}",
+            if *done { "done" } else { "failed" };
+        /// All rows were sent and every batch got a response.
         Streamed = "streamed" {
-            /// How many.
+            /// The number of rows streamed.
             rows: u64,
         } => Story, "has streamed {rows} rows";
-        /// The client sends no more: nobody could say what became of a batch.
+        /// The client stopped sending because a batch's outcome is unknown.
         GaveUp = "stream_given_up" {
-            /// Rows of batches that are done.
+            /// The number of acknowledged rows.
             rows: u64,
-            /// Rows that were to be loaded.
+            /// The number of rows that were to be loaded.
             of: u64,
-        } => Story, "gives up; {rows} of {of} rows are there";
-        /// The load is over, an index that follows it included.
+        } => Story, "gives up after loading {rows} of {of} rows";
+        /// Loading finished, including any index built afterwards.
         Loaded = "loaded" {
-            /// Rows of batches that are done.
+            /// The number of acknowledged rows.
             rows: u64,
         } => Story, "has loaded {rows} rows";
-        /// A partition was read and compared with what its clients were told.
+        /// A partition was read and compared with the batches acknowledged to clients.
         Compared = "partition_compared" {
-            /// Which.
+            /// The partition.
             partition: u32,
-            /// Rows that are there.
+            /// The number of rows found.
             rows: u64,
-            /// Rows whose batch is done and that are not there.
+            /// The number of acknowledged rows that were not found.
             missing: u64,
-            /// Rows that nobody sent.
+            /// The number of rows found that no client sent.
             strange: u64,
-        } => Detail, "partition {partition}: {rows} rows, {missing} missing, {strange} strange";
+        } => Detail, "partition {partition}: {rows} rows, {missing} missing, {strange} unexpected";
         /// A partition could not be read.
         Unread = "partition_unread" {
-            /// Which.
+            /// The partition.
             partition: u32,
         } => Detail, "partition {partition} could not be read";
     }

@@ -1,15 +1,16 @@
-//! How long a writer is held up before it changes more pages, so that the running checkpoint ends before
-//! memory is full of dirty pages. While none runs nobody waits.
+//! Write throttling: delays writers so that the running checkpoint finishes before memory fills
+//! with dirty pages. Writers are never delayed between checkpoints.
 //!
-//! Each checkpoint begins with a share of the memory allowed to be dirty, at least half, and lets that
-//! rise with its progress to nine tenths. Above that line pages may be dirtied as fast as would just
-//! reach the limit when the checkpoint ends, which is expected to keep the pace of the one before; who is
-//! faster parks for each page as long as one page takes at that speed. Where a buffer holds old contents
-//! of pages and fills, parks grow with every page until it empties.
+//! Each checkpoint starts with an allowed fraction of dirty pages (at least half of the hard
+//! limit), which rises with its progress to 90% of memory. Above that threshold, the target rate is
+//! the one that would just reach the hard limit when the checkpoint ends. The checkpoint is assumed
+//! to be as fast as the previous one. Faster writers park, for each page, for the time that one
+//! page takes at the target rate. While the checkpoint buffer is nearly full, the park time grows
+//! with every page.
 //!
-//! Left out: the measurement of speeds over three intervals; here one quarter of a second follows the
-//! other. Source: Apache Ignite 3, `PagesWriteSpeedBasedThrottle` and the exponential back-off of its
-//! checkpoint buffer; `ratio` is the older rule, which knows no speeds.
+//! Not modelled: averaging rates over three intervals. This uses consecutive 250 ms windows.
+//! Source: Apache Ignite 3, `PagesWriteSpeedBasedThrottle` and the exponential backoff of its
+//! checkpoint buffer. `ratio` is the older policy, which ignores rates.
 
 use std::time::Duration;
 
@@ -17,39 +18,42 @@ use host::Mono;
 
 use crate::config::Throttling;
 
-/// The share of dirty pages at which writers stop, in thousandths, and at which a checkpoint begins.
+/// The fraction of dirty pages at which writers block, in thousandths. A checkpoint starts at
+/// `SOFT_LIMIT`.
 pub(crate) const HARD: u64 = 900;
 pub(crate) const SOFT: u64 = 750;
-/// Over what time speeds are measured.
+/// The window over which rates are measured.
 const WINDOW: Duration = Duration::from_millis(250);
-/// Of a page that is written and not yet synced so much is done, until a checkpoint shows how much it is.
+/// The fraction of a page's progress that writing accounts for (the rest is fsync), until a
+/// checkpoint has measured it.
 const WRITTEN: f64 = 5.0 / 6.0;
-/// The first park for the checkpoint buffer, and by how much each is longer than the one before.
+/// The initial park time when the checkpoint buffer is nearly full. It grows by `GROWTH` per page.
 const BACKOFF_NS: f64 = 4_000.0;
 const GROWTH: f64 = 1.05;
-/// No single page is worth more.
+/// The maximum park time per page, in nanoseconds.
 const PARK_MAX: f64 = 1e9;
 
-/// Whether a checkpoint buffer is so full that its pages are to be written before others.
+/// Returns whether the checkpoint buffer is so full that its pages must be written first.
 pub(crate) fn is_scarce(buffered: u32, buffer: u32) -> bool {
     buffered > buffer / 3 * 2
 }
 
-/// How far a checkpoint is.
+/// The progress of the running checkpoint.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Progress {
     pub(crate) began: Mono,
     pub(crate) pages: u32,
     pub(crate) written: u32,
     pub(crate) synced: u32,
-    /// The share of dirty pages that was allowed at its beginning.
+    /// The allowed fraction of dirty pages at the checkpoint's start.
     floor: f64,
-    /// So much of a page is done when it is written.
+    /// The fraction of a page's progress that counts once it is written but not yet fsynced.
     worth: f64,
 }
 
 impl Progress {
-    /// A checkpoint of so many pages; `ratio` is the share of the memory that was dirty.
+    /// Starts tracking a checkpoint of `pages` pages. `ratio` is the fraction of memory that was
+    /// dirty.
     pub(crate) fn new(began: Mono, pages: u32, ratio: f64) -> Progress {
         let floor = ratio.max(0.5);
         let worth = WRITTEN;
@@ -61,30 +65,30 @@ impl Progress {
     }
 }
 
-/// What the memory looks like to somebody who wants to change it.
+/// The page memory's usage, as input to the throttle.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct State {
     pub(crate) dirty: u32,
     pub(crate) capacity: u32,
     pub(crate) buffered: u32,
     pub(crate) buffer: u32,
-    /// How many write at a time.
+    /// The number of concurrent writers.
     pub(crate) writers: u32,
 }
 
-/// The rule and what it has measured.
+/// The throttling policy and its measurements.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     rule: Throttling,
     window: Mono,
     count: u32,
-    /// Pages that are dirtied in a second.
+    /// Pages dirtied per second.
     speed: f64,
-    /// Pages in a row that found the buffer nearly full.
+    /// The number of consecutive pages dirtied while the checkpoint buffer was nearly full.
     backed_off: u32,
-    /// What writing was of the last checkpoint's time.
+    /// The fraction of the last checkpoint's time spent writing rather than fsyncing.
     worth: f64,
-    /// Pages that it had on disk a second; 0 before the first.
+    /// The last checkpoint's rate in pages per second, or 0 before the first.
     pace: f64,
 }
 
@@ -95,12 +99,13 @@ impl Throttle {
         Throttle { rule, window, count: 0, speed: 0.0, backed_off: 0, worth, pace: 0.0 }
     }
 
-    /// A checkpoint begins: so many pages, and the share of the memory that was dirty.
+    /// Returns the initial progress of a checkpoint of `pages` pages. `ratio` is the fraction of
+    /// memory that was dirty.
     pub(crate) fn begins(&self, now: Mono, pages: u32, ratio: f64) -> Progress {
         Progress { worth: self.worth, ..Progress::new(now, pages, ratio) }
     }
 
-    /// A checkpoint of so many pages took so long to write, and then to sync.
+    /// Records a finished checkpoint's page count, write time and fsync time.
     pub(crate) fn learns(&mut self, pages: u32, writing: Duration, syncing: Duration) {
         let writing = writing.as_secs_f64();
         let syncing = syncing.as_secs_f64();
@@ -110,7 +115,7 @@ impl Throttle {
         }
     }
 
-    /// So many pages became dirty.
+    /// Records that `pages` pages became dirty.
     fn dirtied(&mut self, now: Mono, pages: u32) {
         let passed = now.since(self.window);
         if passed >= WINDOW {
@@ -120,7 +125,7 @@ impl Throttle {
         self.count += pages;
     }
 
-    /// How long to wait after having dirtied so many pages.
+    /// Returns how long a writer must park after dirtying `pages` pages.
     pub(crate) fn park(
         &mut self,
         now: Mono,
@@ -146,7 +151,7 @@ impl Throttle {
         Duration::from_nanos((ns.min(PARK_MAX) * f64::from(pages)) as u64)
     }
 
-    /// The wait for one page because too many are dirty.
+    /// Returns the park time per page due to the fraction of dirty pages.
     fn page_ns(&self, now: Mono, state: State, running: &Progress) -> f64 {
         let capacity = f64::from(state.capacity);
         let dirty = f64::from(state.dirty) / capacity;
@@ -186,7 +191,7 @@ mod tests {
         State { dirty, capacity: 1_000, buffered: 0, buffer: 300, writers: 4 }
     }
 
-    /// A throttle that has seen so many pages a second.
+    /// Returns a throttle that has measured `speed` dirtied pages per second.
     fn after(rule: Throttling, speed: u32) -> Throttle {
         let mut throttle = Throttle::new(rule);
         for quarter in 0..4 {
@@ -196,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_without_a_checkpoint_or_below_the_line() {
+    fn no_throttling_without_a_checkpoint_or_below_the_threshold() {
         let mut throttle = after(Throttling::Speed, 1_000);
         let now = Mono(1_000 * MS);
         assert_eq!(throttle.park(now, 10, state(890), None), Duration::ZERO);
@@ -210,23 +215,24 @@ mod tests {
     }
 
     #[test]
-    fn who_is_faster_than_the_checkpoint_waits_so_that_it_ends_first() {
-        // 83 of 750 pages are done in a second, so the rest takes eight; 100 pages may become dirty.
+    fn fast_writers_are_throttled_so_the_checkpoint_finishes_first() {
+        // 83 of 750 pages are done after 1 s, so the rest takes 8 s. Another 100 pages may become
+        // dirty.
         let running = Progress { written: 100, ..Progress::new(Mono(0), 750, 0.75) };
         let mut throttle = after(Throttling::Speed, 1_000);
         let waits = throttle.park(Mono(1_000 * MS), 1, state(800), Some(&running));
-        // Four writers, each one page in 320 ms: some 12 pages a second.
+        // Four writers at one page per 320 ms each make about 12 pages per second.
         assert!((300..340).contains(&waits.as_millis()), "{waits:?}");
         let mut slow = after(Throttling::Speed, 8);
         assert_eq!(slow.park(Mono(1_000 * MS), 1, state(800), Some(&running)), Duration::ZERO);
     }
 
     #[test]
-    fn where_syncs_take_the_time_writing_counts_for_little() {
+    fn writes_count_as_little_progress_when_fsync_dominates() {
         let mut throttle = after(Throttling::Speed, 1_000);
         let now = Mono(1_000 * MS);
         let begins = |throttle: &Throttle| throttle.begins(Mono(0), 750, 0.75);
-        // All pages are written after a second, and none is synced.
+        // After 1 s all pages are written but none is fsynced.
         let running = Progress { written: 750, ..begins(&throttle) };
         assert_eq!(throttle.park(now, 1, state(800), Some(&running)), Duration::ZERO);
         throttle.learns(750, Duration::from_secs(1), Duration::from_secs(49));
@@ -235,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn parks_grow_while_the_buffer_is_full() {
+    fn park_time_grows_while_the_buffer_is_nearly_full() {
         let running = Progress::new(Mono(0), 750, 0.75);
         let mut throttle = Throttle::new(Throttling::Speed);
         let full = State { buffered: 250, ..state(10) };

@@ -1,41 +1,42 @@
-//! An index as far as its pages matter: which leaf a key lies in, and when a leaf is cut in two.
-//! Entries are counted, not kept. A leaf covers a range of the 32-bit key space and halves it when it
-//! is full, so random keys fill leaves to some seven tenths, as in any B+tree.
+//! A page-level model of a B+tree index: which leaf holds a key, and when a leaf splits. Entries
+//! are counted, not stored. A leaf covers a range of the 32-bit key space and halves it when full,
+//! so random keys fill leaves to about 70%, as in any B+tree.
 //!
-//! Counts are kept for 16,384 equal parts of the key space, so a cut divides a leaf's entries as they
-//! really lie; a single part that overflows grows a chain of pages. What an entry says is a function of
-//! its row (`rows`), so what the index holds can be compared with what the table should have put there.
+//! Counts are kept for 16,384 equal buckets of the key space, so a split divides a leaf's entries
+//! by their real distribution. A single bucket that overflows grows a chain of pages. An entry is a
+//! function of its row (see `rows`), so the index can be verified against the table.
 //!
-//! Leaves of random keys fill alike, so all are cut at about the same time, whenever the rows have doubled. A
-//! model to scale is at the same point of that only if its scale is a power of two.
+//! Random keys fill leaves evenly, so all leaves split at about the same time, whenever the row
+//! count doubles. A scaled-down model is at the same point of that cycle only if its scale is a
+//! power of two.
 //!
-//! Left out: inner pages, one for some hundreds of leaves, which stay in memory anyway.
+//! Not modelled: inner pages. There is one per few hundred leaves, and they stay in memory anyway.
 
 use crate::PAGE;
 
-/// Parts of the key space that are counted apart.
+/// The number of key-space buckets, each with its own entry count.
 const PARTS: usize = 1 << 14;
 
 /// A page of entries.
 #[derive(Clone, Copy, Debug)]
 struct Leaf {
-    /// Its first part, and how many parts it covers: a power of two.
+    /// The leaf's first bucket. It covers `buckets` buckets, a power of two.
     from: u32,
     parts: u32,
     count: u32,
-    /// The page that takes the next entry.
+    /// The page that receives the next entry.
     page: u32,
 }
 
-/// Which pages an entry changed.
+/// The pages that an insert changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Changed {
     pub(crate) leaf: u32,
-    /// The other half of a leaf that was cut: a new page, to which entries moved.
+    /// The new page that received half of the leaf's range, if the leaf split.
     pub(crate) half: Option<u32>,
 }
 
-/// A part of the key space. Both numbers lie together, for every entry needs both.
+/// A bucket of the key space. The fields are stored together because every insert needs both.
 #[derive(Clone, Copy, Debug, Default)]
 struct Part {
     entries: u16,
@@ -45,7 +46,7 @@ struct Part {
 /// An index over 32-bit keys.
 #[derive(Debug)]
 pub(crate) struct Tree {
-    /// Entries that a leaf holds.
+    /// The number of entries per leaf.
     capacity: u32,
     parts: Vec<Part>,
     leaves: Vec<Leaf>,
@@ -56,13 +57,13 @@ fn part(key: u32) -> usize {
 }
 
 impl Tree {
-    /// An empty index whose first leaf is that page.
+    /// Creates an empty index whose first leaf is `page`.
     pub(crate) fn new(capacity: u32, page: u32) -> Tree {
         let root = Leaf { from: 0, parts: PARTS as u32, count: 0, page };
         Tree { capacity, parts: vec![Part::default(); PARTS], leaves: vec![root] }
     }
 
-    /// Adds an entry; `grow` makes a new page.
+    /// Adds an entry. `grow` allocates a new page.
     pub(crate) fn insert(&mut self, key: u32, grow: impl FnOnce() -> u32) -> Changed {
         let part = &mut self.parts[part(key)];
         part.entries += 1;
@@ -82,7 +83,7 @@ impl Tree {
         Changed { leaf: page, half: Some(half) }
     }
 
-    /// Bytes of an entry: as many as let a page hold what it holds.
+    /// The size of an entry: the page size divided by the leaf capacity.
     pub(crate) fn entry_bytes(&self) -> usize {
         (PAGE / u64::from(self.capacity)) as usize
     }
@@ -92,18 +93,19 @@ impl Tree {
         self.leaves.iter().map(|leaf| leaf.page)
     }
 
-    /// The page that an entry would change.
+    /// Returns the page that inserting `key` would change.
     pub(crate) fn leaf(&self, key: u32) -> u32 {
         self.leaves[usize::from(self.parts[part(key)].leaf)].page
     }
 
-    /// The upper half of a leaf's range goes to a new one.
+    /// Splits a leaf, moving the upper half of its range to a new leaf on `page`.
     fn cut(&mut self, at: usize, page: u32) {
         let leaf = &mut self.leaves[at];
         leaf.parts /= 2;
         let from = leaf.from + leaf.parts;
         let parts = leaf.parts;
-        let number = u16::try_from(self.leaves.len()).expect("no more leaves than parts");
+        let number =
+            u16::try_from(self.leaves.len()).expect("there are no more leaves than buckets");
         let mut count = 0;
         for part in &mut self.parts[from as usize..(from + parts) as usize] {
             count += u32::from(part.entries);
@@ -113,13 +115,13 @@ impl Tree {
         self.leaves.push(Leaf { from, parts, count, page });
     }
 
-    /// How many entries there are.
+    /// The total number of entries.
     #[cfg(test)]
     pub(crate) fn entries(&self) -> u64 {
         self.leaves.iter().map(|leaf| u64::from(leaf.count)).sum()
     }
 
-    /// Entries that are missing, or too many, if these are all the keys that there should be.
+    /// Counts missing or extra entries, given all the expected `keys`.
     pub(crate) fn mismatches(&self, keys: impl Iterator<Item = u32>) -> u64 {
         let mut expected = vec![0u16; PARTS];
         keys.for_each(|key| expected[part(key)] += 1);
@@ -156,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn one_key_for_ever_grows_a_chain() {
+    fn repeated_key_grows_a_page_chain() {
         let mut tree = Tree::new(10, 0);
         let mut pages = 1;
         for _ in 0..1_000 {
@@ -165,12 +167,13 @@ mod tests {
                 pages - 1
             });
         }
-        // Fourteen cuts lead to a range of one part; after that each ten entries take a page.
+        // Fourteen splits narrow the range to one bucket. After that, every ten entries take a
+        // page.
         assert!((100..=120).contains(&pages), "{pages}");
     }
 
     #[test]
-    fn what_is_missing_is_counted() {
+    fn missing_and_extra_entries_are_counted() {
         let (mut tree, _) = filled(1_000);
         assert_eq!(tree.mismatches((0..1_000).map(rows::column)), 0);
         assert_eq!(tree.mismatches((0..1_001).map(rows::column)), 1);

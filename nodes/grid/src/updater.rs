@@ -1,7 +1,8 @@
-//! Who keeps leases alive: a loop on whichever node leads the metastorage. Every half second it looks at
-//! the leases as this node knows them, and if they are to change, asks for that and does not wait. While
-//! an answer is out, the leases that it knows are old, so whatever it asks then is refused: one warning
-//! for each half second of a slow write. Leases of nodes that are gone (`alive`) are left to end.
+//! The lease updater: a loop that renews leases on the metastorage leader. Every `lease_check` (500
+//! ms by default) it checks its local copy of the leases, and sends any update without waiting for
+//! the result. While an update is pending the local copy is stale, so further updates are rejected.
+//! A slow write thus causes one warning per check. Leases of dead nodes (see `liveness`) are left
+//! to expire.
 //!
 //! Source: Apache Ignite 3, `LeaseUpdater`.
 
@@ -23,7 +24,7 @@ use crate::meta::{self, Known};
 use crate::place::{Layout, META};
 use crate::wire::{Reply, Request};
 
-/// What the loop works with.
+/// The state of the lease renewal loop.
 pub(crate) struct Updater {
     pub(crate) host: Host,
     pub(crate) thread: Thread,
@@ -35,15 +36,14 @@ pub(crate) struct Updater {
     pub(crate) links: Arc<Links>,
     pub(crate) caller: Caller,
     pub(crate) said: Mutex<Sayings>,
-    /// The last lease of each partition of which it was said that it ended, and the last for which somebody
-    /// is being asked.
+    /// For each partition, the token of the last lease reported as expired.
     pub(crate) ended: Mutex<BTreeMap<u32, u64>>,
     pub(crate) asked: Mutex<BTreeMap<u32, u64>>,
     pub(crate) alive: Arc<Alive>,
 }
 
 impl Updater {
-    /// Runs for as long as the node.
+    /// Runs the loop for as long as the node runs.
     pub(crate) async fn run(self: Arc<Self>) {
         let clock = self.host.clock();
         loop {
@@ -54,7 +54,7 @@ impl Updater {
         }
     }
 
-    /// Asks for what is to be asked for now.
+    /// Sends pending offers, pings the other nodes, and submits a lease update if one is due.
     fn look(self: &Arc<Self>) {
         let (bytes, leases) = self.known.get();
         self.offer(&leases);
@@ -72,13 +72,13 @@ impl Updater {
         let next = leases.renewed(now, &terms, &self.said.lock());
         let Some((next, ended)) = next else { return };
         for (partition, candidate) in ended {
-            // While an answer is out, each look finds the same leases ended.
+            // While an update is pending, every check finds the same expired leases.
             let token = leases.0[partition as usize].token;
             if self.ended.lock().insert(partition, token) != Some(token) {
                 self.host.emit(GridEvent::LeaseExpired { partition, candidate });
             }
         }
-        // Only one node leads at a time, and it looks once at a moment.
+        // The id is unique: only one node leads at a time, and it checks at most once per instant.
         let number = now.0 ^ self.me << 56;
         let times = if self.host.planted(Plant("leases_asked_twice")) { 2 } else { 1 };
         for time in 0..times {
@@ -111,7 +111,7 @@ impl Updater {
         }
     }
 
-    /// Asks candidates whether they accept what they are offered.
+    /// Sends each unaccepted lease offer to its candidate.
     fn offer(self: &Arc<Self>, leases: &Leases) {
         for (partition, lease) in (0..).zip(&leases.0).filter(|(_, lease)| !lease.accepted) {
             let known = self.said.lock().get(&partition).is_some_and(|said| said.0 == lease.token);

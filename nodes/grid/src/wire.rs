@@ -1,8 +1,8 @@
-//! What clients and nodes ask of nodes. A frame is a small head and, where rows travel, a body of their
-//! size; heads are read, bodies only passed on. Answers come in any order and carry the number of their
-//! question.
+//! The wire protocol for requests to nodes. A frame has a small header and, if it carries rows, a
+//! body of their size. Headers are parsed, while bodies are only passed on. Responses can arrive in
+//! any order and carry their request's id.
 //!
-//! Left out: versions and authentication; this node runs in simulation only.
+//! Not supported: versioning and authentication, since the grid runs only in simulation.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use host::Chunks;
@@ -10,59 +10,60 @@ use raft_driver::rope::{Numbers, Reader};
 
 use crate::rows::Rows;
 
-/// What is asked.
+/// A request from a client or another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// Who is primary for which partition.
+    /// Returns the primary of each partition.
     Primaries,
-    /// Adds rows to a partition; their bytes are the body. Who passes it on to the primary names the lease
-    /// that it goes by; clients know none, and say 0.
+    /// Adds rows to a partition, with their bytes in the body. A forwarding node sets `token` to
+    /// the lease that it knows. Clients send 0.
     Upsert { partition: u32, token: u64, rows: Rows },
-    /// Begins the index over the column and builds it for a partition.
+    /// Creates and builds a partition's secondary index.
     Index { partition: u32 },
     /// Reads a partition's rows.
     Scan { partition: u32 },
-    /// Reads them where the partition's group is led.
+    /// Reads a partition's rows on its Raft leader.
     Read { partition: u32 },
     /// Compares a replica's indices with its rows.
     Compare { partition: u32 },
-    /// A command for a Raft group that this node may lead; its body is the body.
+    /// A command for a Raft group that the receiver may lead. The frame's body is the command's
+    /// body.
     Command { group: u32, context: Bytes },
-    /// A lease of a partition is offered.
+    /// Offers the receiver a partition's lease.
     Grant { partition: u32 },
 }
 
-/// Why something is not done.
+/// The reason a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The partition has another primary, or none.
     NotPrimary,
-    /// The lease under which it began is not the present one. This attempt did nothing; one before it that
-    /// nobody answered may have.
+    /// The lease under which the request began is no longer current. This attempt had no effect,
+    /// but an earlier one that got no response may have.
     PrimaryChanged,
-    /// The group did not answer in time: it may be done, or not.
+    /// The Raft group did not respond in time, so the request may or may not have been applied.
     Unknown,
-    /// There is no such thing.
+    /// The request or response is invalid, for example because the partition does not exist.
     Nonsense,
 }
 
 const REFUSALS: [Refusal; 4] =
     [Refusal::NotPrimary, Refusal::PrimaryChanged, Refusal::Unknown, Refusal::Nonsense];
 
-/// What is answered.
+/// A node's response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// The primary of each partition; 0 is nobody.
+    /// The primary of each partition, or 0 if it has none.
     Primaries(Vec<u64>),
-    /// It is done.
+    /// The request succeeded.
     Done,
-    /// It is not.
+    /// The request failed.
     Refused(Refusal),
     /// A partition's rows.
     Rows(Vec<Rows>),
-    /// What the state machine answered.
+    /// The state machine's response to a command.
     Applied(Bytes),
-    /// Another leads the group, or nobody (0); nothing is done.
+    /// The receiver is not the Raft leader and did nothing. Holds the leader's id, or 0 if unknown.
     Leader(u64),
 }
 
@@ -76,7 +77,7 @@ fn frame(id: u64, head: BytesMut, body: Bytes) -> Chunks {
     frame
 }
 
-/// The number of a frame, its head and its body.
+/// Splits a frame into its request id, header and body.
 fn open(frame: &Chunks) -> Option<(u64, Bytes, Bytes)> {
     let mut reader = Reader::new(frame);
     let start = reader.take(12)?;
@@ -89,7 +90,7 @@ fn open(frame: &Chunks) -> Option<(u64, Bytes, Bytes)> {
 }
 
 impl Request {
-    /// The class of its frames.
+    /// The message class of this request.
     pub(crate) fn class(&self) -> &'static str {
         match self {
             Request::Upsert { .. } => "upsert",
@@ -159,7 +160,10 @@ impl Reply {
             }
             Reply::Refused(why) => {
                 out.put_u8(2);
-                out.put_u8(REFUSALS.iter().position(|r| r == why).expect("all are listed") as u8);
+                out.put_u8(
+                    REFUSALS.iter().position(|r| r == why).expect("`REFUSALS` lists every variant")
+                        as u8,
+                );
             }
             Reply::Rows(batches) => {
                 out.put_u8(3);
@@ -217,11 +221,11 @@ mod tests {
     fn rows(from: u64) -> Rows {
         let mut gathering = Gathering::default();
         (from..from + 500).step_by(3).for_each(|row| gathering.push(row));
-        gathering.take().expect("some")
+        gathering.take().expect("the batch is not empty")
     }
 
     #[test]
-    fn what_is_said_is_heard() {
+    fn requests_and_replies_round_trip() {
         let requests = [
             Request::Primaries,
             Request::Upsert { partition: 3, token: 9, rows: rows(7) },
@@ -252,7 +256,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn noise_is_refused(noise in prop::collection::vec(any::<u8>(), 0..80), len in 0u32..60) {
+        fn decoding_random_bytes_does_not_panic(noise in prop::collection::vec(any::<u8>(), 0..80), len in 0u32..60) {
             let mut noise = noise;
             if noise.len() > 4 {
                 noise[..4].copy_from_slice(&len.to_le_bytes());
