@@ -1,15 +1,20 @@
-//! One partition as one broker sees it: whom it follows or that it leads, in which epoch, which replicas are
-//! in sync, how far each of them is, and how far consumers may read. Pure: it is told what happened and says
-//! what follows from that. An end is durable wherever it is spoken of here, but for the leader's own log end.
+//! The replication state of one partition on one broker: its role, the leader epoch, the ISR, each
+//! replica's end offset and the high watermark. This is a pure state machine: its methods take
+//! inputs and return `Effects`. All end offsets here are durable, except the leader's own log end
+//! offset.
 //!
-//! The high watermark is the least end of the in-sync replicas, this broker's among them, and never goes back
-//! within an epoch. A replica that is to leave counts until the controller has agreed, one that is to join
-//! counts from when it is asked for (KIP-497). A new leader's watermark may be older than what consumers saw
-//! of the leader before it, so it shows none until it has reached the end that its log had when it began
-//! (KIP-207); with `watermark_from = metadata` it shows at once what the metadata say, and goes on from there
-//! with the first record of its own.
+//! The high watermark is the minimum end offset of the ISR, including this broker, and never
+//! decreases within an epoch. A replica that is leaving the ISR counts until the controller
+//! confirms the change. A replica that is joining counts as soon as the change is proposed
+//! (KIP-497).
 //!
-//! Left out: the log itself, who waits (`waits`), and asking the controller.
+//! A new leader's high watermark may be lower than the one consumers saw from the previous leader.
+//! The leader therefore hides it until it reaches the log end offset at the start of the epoch
+//! (KIP-207). With `watermark_from = metadata`, the leader immediately exposes the value from the
+//! metadata, and advances it with the first record of its own epoch.
+//!
+//! The log is in `log`, waiting requests are in `waits`, and requests to the controller are in
+//! `replica`.
 
 mod starts;
 mod told;
@@ -26,39 +31,40 @@ use crate::place::Place;
 use crate::rules::Rules;
 pub(crate) use told::{Ask, Effects, Ends};
 
-/// A replica besides the leader, as the leader knows it.
+/// The leader's view of one follower.
 #[derive(Clone, Copy, Debug)]
 struct Follower {
-    /// Its durable end; -1 before its first fetch of this epoch.
+    /// The follower's durable end offset, or -1 before its first fetch in this epoch.
     end: i64,
-    /// The registration in which it said so. Within one, its end never goes back.
+    /// The broker epoch (registration) in which the follower reported `end`. Within one broker
+    /// epoch, `end` never decreases.
     boot: i64,
-    /// When it was last known to have had everything.
+    /// When the follower was last known to be fully caught up.
     caught_up: Mono,
-    /// When it last fetched, and where the leader's log ended then.
+    /// The time of the follower's last fetch, and the leader's log end offset at that time.
     fetched: (Mono, i64),
-    /// Where its log begins; -1 before its first fetch of this epoch.
+    /// The follower's log start offset, or -1 before its first fetch in this epoch.
     start: i64,
 }
 
 #[derive(Debug)]
 struct Leading {
-    /// Where its log ended when it began.
+    /// The log end offset when this broker became leader.
     began: i64,
-    /// In sync, as the controller has agreed to.
+    /// The ISR as confirmed by the controller.
     isr: Vec<i32>,
-    /// What the controller was asked for.
+    /// The ISR proposed to the controller and not yet confirmed.
     asked: Option<Vec<i32>>,
     followers: BTreeMap<i32, Follower>,
     fenced: Vec<i32>,
-    /// Its own log.
+    /// The end offsets of the leader's own log.
     ends: Ends,
 }
 
 #[derive(Debug)]
 enum Role {
     Nobody,
-    /// Its topic is deleted.
+    /// The topic was deleted.
     Gone,
     Follower {
         leader: i32,
@@ -72,18 +78,18 @@ pub(crate) struct Partition {
     place: Place,
     rules: Rules,
     replicas: usize,
-    /// In-sync replicas that acks=all needs, if there are so many.
+    /// The minimum ISR size for acks=all, before it is capped at the replica count.
     min_isr: usize,
     epoch: i32,
     partition_epoch: i32,
     role: Role,
     watermark: i64,
-    /// What consumers were last shown, in this role.
+    /// The high watermark last emitted as an event in the current role.
     shown: Option<i64>,
 }
 
 impl Partition {
-    /// A partition of which this boot knows nothing yet; its log begins at `start`.
+    /// Creates a partition with no role yet, whose log start offset is `start`.
     pub(crate) fn new(place: Place, rules: Rules, start: i64) -> Partition {
         Partition {
             place,
@@ -98,17 +104,17 @@ impl Partition {
         }
     }
 
-    /// The leader's epoch.
+    /// The current leader epoch.
     pub(crate) fn epoch(&self) -> i32 {
         self.epoch
     }
 
-    /// Whether this broker leads.
+    /// Whether this broker is the leader.
     pub(crate) fn leads(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// Whom this broker follows.
+    /// The leader's id, if this broker is a follower.
     pub(crate) fn follows(&self) -> Option<i32> {
         match self.role {
             Role::Follower { leader } => Some(leader),
@@ -116,17 +122,17 @@ impl Partition {
         }
     }
 
-    /// Whether this broker leads and that one keeps a copy.
+    /// Whether this broker is the leader and `broker` is one of its followers.
     pub(crate) fn is_followed_by(&self, broker: i32) -> bool {
         matches!(&self.role, Role::Leader(leading) if leading.followers.contains_key(&broker))
     }
 
-    /// The high watermark, shown or not.
+    /// The high watermark, even if it is still hidden from consumers.
     pub(crate) fn watermark(&self) -> i64 {
         self.watermark
     }
 
-    /// How far consumers may read.
+    /// Returns the offset up to which consumers may read (exclusive).
     pub(crate) fn visible(&self) -> Result<i64, Kafka> {
         match &self.role {
             Role::Leader(leading) if self.rules.plants.fetch_beyond_watermark => {
@@ -142,8 +148,8 @@ impl Partition {
         self.rules.from_metadata || self.watermark >= leading.began
     }
 
-    /// How many acknowledgements of others acks=all waits for, where each is counted by itself; `None` if
-    /// there are no others.
+    /// Returns how many follower acknowledgements acks=all needs when they are counted
+    /// individually, or `None` if there is no follower to wait for.
     pub(crate) fn others(&self) -> Option<u32> {
         let Role::Leader(leading) = &self.role else { return None };
         let isr = leading.isr.len().saturating_sub(1) as u32;
@@ -151,13 +157,13 @@ impl Partition {
         (self.replicas > 1 && needed > 0).then_some(needed)
     }
 
-    /// Whether the controller's answer to what was asked there is still awaited.
+    /// Whether an ISR change proposed at this leader epoch and partition epoch is still pending.
     pub(crate) fn awaits(&self, epoch: i32, partition_epoch: i32) -> bool {
         let asked = matches!(&self.role, Role::Leader(leading) if leading.asked.is_some());
         asked && (epoch, partition_epoch) == (self.epoch, self.partition_epoch)
     }
 
-    /// Whether the metadata name another role than this one.
+    /// Whether `leader` and `epoch` from the metadata would change this broker's role or epoch.
     pub(crate) fn differs(&self, leader: i32, epoch: i32) -> bool {
         let now = match self.role {
             Role::Nobody | Role::Gone => -1,
@@ -167,7 +173,7 @@ impl Partition {
         epoch > self.epoch || (epoch == self.epoch && leader != now)
     }
 
-    /// In-sync replicas, as the controller has agreed to, and how many acks=all needs.
+    /// Returns the size of the confirmed ISR and the minimum size that acks=all needs.
     pub(crate) fn in_sync(&self) -> (u32, u32) {
         let isr = match &self.role {
             Role::Leader(leading) => leading.isr.len(),
@@ -176,7 +182,8 @@ impl Partition {
         (isr as u32, self.min_isr() as u32)
     }
 
-    /// Whether a request of somebody who knows that epoch (-1: who does not say) may be served.
+    /// Checks that this broker is the leader and that a request's leader epoch matches. An `epoch`
+    /// of -1 skips the epoch check.
     pub(crate) fn admits(&self, epoch: i32) -> Result<(), Kafka> {
         match self.role {
             Role::Leader(_) => {}
@@ -191,7 +198,7 @@ impl Partition {
         }
     }
 
-    /// Whether an answer to a fetch that was sent in that epoch to that leader is still of use.
+    /// Whether a response to a fetch sent to `leader` in `epoch` is still valid.
     pub(crate) fn accepts(&self, leader: i32, epoch: i32) -> bool {
         match self.role {
             Role::Follower { .. } if self.rules.plants.epoch_unchecked => true,
@@ -200,22 +207,23 @@ impl Partition {
         }
     }
 
-    /// Whether there are enough replicas in sync for acks=all.
+    /// Whether the ISR is large enough for acks=all.
     pub(crate) fn suffices(&self) -> bool {
         let (isr, needed) = self.in_sync();
         isr >= needed || self.rules.plants.min_isr_ignored
     }
 
-    /// The end before which everything is acknowledged to who asked for acks=1.
+    /// The offset below which acks=1 requests can be acknowledged.
     pub(crate) fn durable(&self) -> i64 {
         match &self.role {
             Role::Leader(leading) => leading.ends.durable,
-            // An epoch that has ended promises nothing; a wait that outlives it goes by what follows.
+            // An epoch that has ended guarantees nothing. A waiter that outlives it uses the later
+            // high watermark.
             _ => self.watermark,
         }
     }
 
-    /// The same for acks=all.
+    /// The offset below which acks=all requests can be acknowledged.
     pub(crate) fn replicated(&self) -> i64 {
         let Role::Leader(leading) = &self.role else { return self.watermark };
         let least = |of: usize, own: bool| {
@@ -239,8 +247,8 @@ impl Partition {
         self.watermark
     }
 
-    /// The metadata say something about the partition, and which of its replicas the controller holds for
-    /// gone.
+    /// Applies the partition's state from the metadata. `fenced` lists the replicas that the
+    /// controller has fenced.
     pub(crate) fn update(
         &mut self,
         (said, fenced): (&PartitionState, &[i32]),
@@ -282,7 +290,7 @@ impl Partition {
         effects
     }
 
-    /// This broker is about to end.
+    /// Gives up this broker's role before shutdown.
     pub(crate) fn retire(&mut self) -> Effects {
         let mut effects = Effects::default();
         if self.leads() {
@@ -332,14 +340,14 @@ impl Partition {
         })
     }
 
-    /// This broker's log has another end.
+    /// Records a new log end offset after an append.
     pub(crate) fn appended(&mut self, end: i64) {
         if let Role::Leader(leading) = &mut self.role {
             leading.ends.end = leading.ends.end.max(end);
         }
     }
 
-    /// This broker's log is durable up to there.
+    /// Records that the local log is durable up to offset `durable`.
     pub(crate) fn synced(&mut self, durable: i64) -> Effects {
         let mut effects = Effects::default();
         if let Role::Leader(leading) = &mut self.role {
@@ -350,8 +358,8 @@ impl Partition {
         effects
     }
 
-    /// A follower, whose log agrees with this one up to `offset`, asks for what comes there. `boot` is its
-    /// registration.
+    /// Handles a fetch at `offset` from a follower whose log matches the leader's up to that
+    /// offset. `broker_epoch` identifies the follower's registration.
     pub(crate) fn fetched(
         &mut self,
         (follower, boot): (i32, i64),
@@ -365,7 +373,7 @@ impl Partition {
             return Err(Kafka::NotLeaderOrFollower);
         };
         if (boot, offset) < (known.boot, known.end) {
-            // It was sent before what is known already, and was longer under way.
+            // This fetch was delayed and is older than one already handled.
             return Ok(effects);
         }
         known.boot = boot;
@@ -385,7 +393,8 @@ impl Partition {
         Ok(effects)
     }
 
-    /// Asks that a follower be in sync, if it has all that was visible and all that this leader began with.
+    /// Proposes adding `follower` to the ISR if it has reached both the high watermark and the
+    /// epoch start offset.
     fn expand(&mut self, follower: i32, effects: &mut Effects) {
         let watermark = self.watermark;
         let early = self.rules.plants.joins_isr_early;
@@ -403,7 +412,7 @@ impl Partition {
         }
     }
 
-    /// Asks that those be out of sync that have not had everything for too long.
+    /// Proposes removing followers from the ISR that have lagged for longer than `lag_max`.
     pub(crate) fn look(&mut self, now: Mono) -> Effects {
         let mut effects = Effects::default();
         let me = self.rules.me;
@@ -443,7 +452,7 @@ impl Partition {
         }
     }
 
-    /// The controller has agreed.
+    /// Applies an ISR change that the controller has confirmed.
     pub(crate) fn agreed(&mut self, epoch: i32, isr: Vec<i32>, partition_epoch: i32) -> Effects {
         let mut effects = Effects::default();
         if epoch == self.epoch && partition_epoch > self.partition_epoch {
@@ -457,7 +466,8 @@ impl Partition {
         (leading.isr, leading.asked) = (isr.clone(), None);
         self.partition_epoch = partition_epoch;
         let ends = leading.followers.iter().map(|(id, f)| (*id, f.end)).collect();
-        // The fact names the watermark at which the others came or went, and only then does it move.
+        // Emit the event before advancing, so that it has the high watermark at which the ISR
+        // changed.
         effects.events.push(Event::IsrChanged {
             place: self.place.clone(),
             epoch: self.epoch,
@@ -468,7 +478,8 @@ impl Partition {
         self.advance(effects);
     }
 
-    /// The leader of that epoch has said how far it is visible; this broker's log ends at `end`.
+    /// Applies a high watermark received from a leader, given as (id, leader epoch). `end` is the
+    /// local log end offset.
     pub(crate) fn heard(&mut self, by: (i32, i32), watermark: i64, end: i64) -> Effects {
         let mut effects = Effects::default();
         if self.accepts(by.0, by.1) && watermark.min(end) > self.watermark {
@@ -478,7 +489,7 @@ impl Partition {
         effects
     }
 
-    /// Moves the watermark as far as it may.
+    /// Advances the high watermark as far as the ISR allows.
     fn advance(&mut self, effects: &mut Effects) {
         let Role::Leader(leading) = &self.role else { return };
         let end_of = |id: &i32| match *id == self.rules.me {
@@ -492,8 +503,8 @@ impl Partition {
             false => counted.min(),
         };
         let reached = reached.unwrap_or(-1);
-        // In report `chronik_releases`'s brokers nothing but a produced batch moves it
-        // (`update_partition_offset`).
+        // In the brokers of the report `chronik_releases`, only a produced batch advances the high
+        // watermark (`update_partition_offset`).
         let waits = self.rules.from_metadata && reached <= leading.began;
         let waits = waits || (self.rules.strict && leading.isr.len() < self.min_isr());
         if reached > self.watermark && !waits {

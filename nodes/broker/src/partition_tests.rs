@@ -1,4 +1,4 @@
-//! What a partition's state may and may not say, alone and under any sequence of what can happen to it.
+//! Unit tests and property tests for the partition state machine.
 
 use proptest::prelude::*;
 
@@ -48,7 +48,7 @@ fn leader(isr: &[i32], end: i64) -> Partition {
     leader_with(rules(), isr, end)
 }
 
-/// So much is written, and durable.
+/// Appends up to `end` and makes it durable.
 fn grow(partition: &mut Partition, end: i64) {
     partition.appended(end);
     partition.synced(end);
@@ -59,7 +59,7 @@ fn words(effects: &Effects) -> Vec<&'static str> {
 }
 
 #[test]
-fn watermark_is_what_all_in_sync_have() {
+fn watermark_is_minimum_end_offset_of_isr() {
     let mut partition = leader(ALL, 0);
     grow(&mut partition, 10);
     partition.fetched((2, 1), 10, at(1)).unwrap();
@@ -71,7 +71,7 @@ fn watermark_is_what_all_in_sync_have() {
 }
 
 #[test]
-fn its_own_log_counts_only_as_far_as_it_is_durable() {
+fn leader_log_counts_only_up_to_durable_offset() {
     let mut partition = leader(ALL, 0);
     partition.appended(10);
     partition.fetched((2, 1), 10, at(1)).unwrap();
@@ -82,7 +82,7 @@ fn its_own_log_counts_only_as_far_as_it_is_durable() {
 }
 
 #[test]
-fn a_new_leader_shows_nothing_before_it_has_what_it_began_with() {
+fn new_leader_hides_watermark_until_epoch_start_offset() {
     let mut partition = leader(ALL, 10);
     assert_eq!(partition.visible(), Err(Kafka::OffsetNotAvailable));
     partition.fetched((2, 1), 10, at(1)).unwrap();
@@ -93,10 +93,14 @@ fn a_new_leader_shows_nothing_before_it_has_what_it_began_with() {
 }
 
 #[test]
-fn with_the_metadata_s_watermark_it_shows_that_at_once() {
+fn watermark_from_metadata_is_exposed_immediately() {
     let rules = Rules { from_metadata: true, ..rules() };
     let mut partition = leader_with(rules, &[1], 10);
-    assert_eq!(partition.visible(), Ok(0), "what the metadata forgot is gone for consumers");
+    assert_eq!(
+        partition.visible(),
+        Ok(0),
+        "records past the metadata's watermark are hidden from consumers"
+    );
     partition.synced(10);
     assert_eq!(partition.visible(), Ok(0));
     grow(&mut partition, 11);
@@ -104,7 +108,7 @@ fn with_the_metadata_s_watermark_it_shows_that_at_once() {
 }
 
 #[test]
-fn requests_of_another_epoch_are_told_so() {
+fn requests_with_wrong_leader_epoch_are_rejected() {
     let mut partition = leader(ALL, 0);
     assert_eq!(partition.admits(-1), Ok(()));
     assert_eq!(partition.admits(5), Ok(()));
@@ -115,56 +119,62 @@ fn requests_of_another_epoch_are_told_so() {
     assert!(effects.lost && partition.accepts(2, 6) && !partition.accepts(2, 5));
     assert_eq!(partition.admits(6), Err(Kafka::NotLeaderOrFollower));
     let late = partition.update((&said(1, 5, 7, ALL), &[]), Ends { end: 0, durable: 0 }, at(2));
-    assert!(late.events.is_empty() && !partition.leads(), "older metadata change nothing");
+    assert!(late.events.is_empty() && !partition.leads(), "stale metadata is ignored");
 }
 
 #[test]
-fn who_lags_counts_until_the_controller_agrees() {
+fn lagging_follower_counts_until_controller_confirms_shrink() {
     let mut partition = leader(ALL, 0);
     partition.fetched((2, 1), 0, at(0)).unwrap();
     partition.fetched((3, 1), 0, at(0)).unwrap();
-    assert!(partition.look(at(20_000)).ask.is_none(), "who has everything does not lag");
+    assert!(partition.look(at(20_000)).ask.is_none(), "a caught-up follower is not lagging");
     grow(&mut partition, 10);
     partition.fetched((2, 1), 10, at(9_000)).unwrap();
     assert!(partition.look(at(9_000)).ask.is_none());
     let ask = partition.look(at(10_001)).ask.unwrap();
     assert_eq!(ask, Ask { leader_epoch: 5, partition_epoch: 7, isr: vec![1, 2] });
-    assert_eq!(partition.visible(), Ok(0), "it has only been asked for");
-    assert!(partition.look(at(11_000)).ask.is_none(), "one question at a time");
+    assert_eq!(partition.visible(), Ok(0), "the ISR shrink is not confirmed yet");
+    assert!(partition.look(at(11_000)).ask.is_none(), "only one ISR proposal is in flight");
     let effects = partition.agreed(5, vec![1, 2], 8);
     assert_eq!(words(&effects), ["isr_changed", "watermark"]);
     assert_eq!((partition.visible(), partition.in_sync()), (Ok(10), (2, 2)));
 }
 
 #[test]
-fn who_joins_counts_from_the_question_on() {
+fn joining_follower_counts_once_proposed() {
     let mut partition = leader(&[1, 2], 0);
     grow(&mut partition, 10);
     partition.fetched((2, 1), 8, at(1)).unwrap();
-    assert!(partition.fetched((3, 1), 7, at(1)).unwrap().ask.is_none(), "8 are visible");
+    assert!(
+        partition.fetched((3, 1), 7, at(1)).unwrap().ask.is_none(),
+        "broker 3 is below the high watermark of 8"
+    );
     let ask = partition.fetched((3, 1), 8, at(2)).unwrap().ask.unwrap();
     assert_eq!(ask.isr, ALL);
     partition.fetched((2, 1), 10, at(3)).unwrap();
-    assert_eq!(partition.visible(), Ok(8), "3 counts already");
+    assert_eq!(partition.visible(), Ok(8), "broker 3 already counts towards the high watermark");
     partition.agreed(5, vec![1, 2], 8);
-    assert_eq!(partition.visible(), Ok(10), "and no longer once the metadata are newer without it");
+    assert_eq!(partition.visible(), Ok(10), "broker 3 stops counting once a newer ISR excludes it");
     assert!(partition.fetched((3, 1), 9, at(4)).unwrap().ask.is_none());
     partition.update((&said(1, 5, 7, &[1, 2]), &[3]), Ends { end: 10, durable: 10 }, at(5));
-    assert!(partition.fetched((3, 1), 10, at(6)).unwrap().ask.is_none(), "who is gone cannot join");
+    assert!(
+        partition.fetched((3, 1), 10, at(6)).unwrap().ask.is_none(),
+        "a fenced broker cannot join the ISR"
+    );
 }
 
 #[test]
-fn too_few_in_sync_do_not_suffice() {
+fn acks_all_requires_min_isr() {
     assert!(leader(&[1, 2], 0).suffices());
     assert!(!leader(&[1], 0).suffices());
     let mut alone = Partition::new(Place::new("t", 0), rules(), 0);
     let said = PartitionState { replicas: vec![1], ..said(1, 0, 0, &[1]) };
     alone.update((&said, &[]), Ends { end: 0, durable: 0 }, at(0));
-    assert!(alone.suffices(), "a partition with one copy needs no two");
+    assert!(alone.suffices(), "the minimum ISR size is capped at the replica count");
 }
 
 #[test]
-fn two_others_are_waited_for_where_the_leader_does_not_count() {
+fn two_without_self_waits_for_two_followers() {
     let mut partition = leader_with(Rules { two_without_self: true, ..rules() }, &[1, 2], 0);
     grow(&mut partition, 10);
     partition.fetched((2, 1), 10, at(1)).unwrap();
@@ -174,7 +184,7 @@ fn two_others_are_waited_for_where_the_leader_does_not_count() {
 }
 
 #[test]
-fn defects_are_what_they_say() {
+fn injected_bugs_behave_as_described() {
     let planted = |plants| leader_with(Rules { plants, ..rules() }, ALL, 0);
     let grown = |mut partition: Partition| {
         partition.appended(10);
@@ -208,9 +218,9 @@ enum Step {
     Sync(i64),
     Fetch(i32, i64),
     Look,
-    /// The controller answers, and agrees or not.
+    /// The controller accepts (`true`) or rejects the pending ISR proposal.
     Answer(bool),
-    /// This broker is elected.
+    /// The broker with this id is elected leader.
     Elect(i32),
 }
 
@@ -228,11 +238,12 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    /// The watermark never exceeds the least durable end of those that the controller counts as in sync,
-    /// whatever this broker asked it for, and never goes back in an epoch; what is shown never goes back
-    /// over epochs either, as long as every leader comes from the in-sync replicas, as this one does.
+    /// The high watermark never exceeds the minimum durable end offset of the controller's ISR,
+    /// regardless of pending proposals, and never decreases within an epoch. The offset visible to
+    /// consumers does not decrease across epochs either, provided that every leader is elected from
+    /// the ISR, as it is here.
     #[test]
-    fn watermark_keeps_to_the_in_sync_replicas(steps in steps()) {
+    fn watermark_never_exceeds_isr_minimum(steps in steps()) {
         let mut partition = leader(ALL, 0);
         let mut isr = ALL.to_vec();
         let mut epoch = 5;
@@ -289,7 +300,7 @@ proptest! {
                 prop_assert!(partition.watermark() >= before.1);
             }
             if let Ok(visible) = partition.visible() {
-                prop_assert!(visible >= shown, "{visible} was shown after {shown}");
+                prop_assert!(visible >= shown, "visible offset went back to {visible} from {shown}");
                 shown = visible;
             }
         }
@@ -297,7 +308,7 @@ proptest! {
 }
 
 #[test]
-fn a_request_that_was_long_under_way_says_nothing_new_unless_the_follower_booted() {
+fn delayed_fetch_is_ignored_unless_follower_restarted() {
     let mut partition = leader(&[1, 2], 0);
     grow(&mut partition, 10);
     partition.fetched((2, 1), 10, at(1)).unwrap();
@@ -305,16 +316,16 @@ fn a_request_that_was_long_under_way_says_nothing_new_unless_the_follower_booted
     let effects = partition.fetched((2, 1), 4, at(2)).unwrap();
     assert!(effects.acknowledged.is_none() && effects.ask.is_none());
     let effects = partition.fetched((2, 5), 4, at(3)).unwrap();
-    assert_eq!(effects.acknowledged, Some((10, 4, true)), "it has less than it had");
+    assert_eq!(effects.acknowledged, Some((10, 4, true)), "the restarted follower lost records");
     let effects = partition.fetched((2, 1), 10, at(4)).unwrap();
     assert!(
         effects.acknowledged.is_none() && effects.ask.is_none(),
-        "it speaks of a disk that is gone"
+        "a fetch from before the restart is ignored"
     );
 }
 
 #[test]
-fn a_follower_believes_the_leader_of_its_epoch_alone() {
+fn follower_accepts_watermark_only_from_current_leader_and_epoch() {
     let mut partition = leader(ALL, 0);
     partition.update((&said(2, 6, 8, ALL), &[]), Ends { end: 10, durable: 10 }, at(1));
     for by in [(2, 5), (3, 6)] {

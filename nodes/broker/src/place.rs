@@ -1,23 +1,23 @@
-//! A partition's name. Cheap to clone, ordered as people list partitions.
-//! The topic's name is shared, not copied: it stands in every fact that a broker records. Left out: the ids
-//! that later versions of the protocol give to topics.
+//! A topic name and partition index. It is cheap to clone, and sorts by topic and then by index.
+//! The topic name is shared because it appears in every event that a broker emits. Not supported:
+//! the topic ids of later protocol versions.
 
 use std::fmt;
 use std::sync::Arc;
 
 use host::{Fact, Facts};
 
-/// A partition of a topic.
+/// Identifies a partition by its topic name and index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
-    /// The topic.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// Counted from 0.
+    /// The partition index, starting at 0.
     pub partition: u32,
 }
 
 impl Place {
-    /// That partition of the topic.
+    /// Creates the identifier of `partition` in `topic`.
     pub fn new(topic: &str, partition: u32) -> Place {
         Place { topic: topic.into(), partition }
     }

@@ -1,11 +1,11 @@
-//! One partition of this broker at work: its log, its state and who waits for it, bound together.
-//! Whatever happens to one of them is told to the state under one lock, and what follows from it happens
-//! before the lock is let go: facts are recorded in the order in which they hold, and nobody who waits is
-//! overlooked.
+//! A local replica: a partition's log, replication state and waiting requests. Each state change
+//! and its effects are applied under one lock, so events are emitted in order and no wakeup is
+//! lost.
 //!
-//! A gate stands between roles: producers append beside each other, while a change of the role, and
-//! whatever a follower does to its log, have the log to themselves. So no batch of an epoch that has
-//! ended comes to lie behind another leader's. Left out: who sends and who asks (`serve`, `follow`).
+//! A read-write lock separates roles. Producers share it while appending. Role changes and a
+//! follower's log changes take it exclusively. A batch from an ended epoch can therefore never be
+//! appended after another leader's batch. Request handling is in `serve`, and fetching from the
+//! leader is in `follow`.
 
 use std::io;
 use std::sync::{Arc, OnceLock, Weak};
@@ -27,7 +27,7 @@ use crate::retention::Retention;
 use crate::rules::Rules;
 use crate::waits::{Fate, Name, Pending, Until, Waits};
 
-/// Pause after a controller that could not say yes or no.
+/// Delay before retrying an ISR proposal that the controller neither accepted nor rejected.
 const PAUSE: Duration = Duration::from_millis(100);
 
 struct State {
@@ -35,24 +35,24 @@ struct State {
     waits: Waits,
 }
 
-/// What the replicas of a broker share.
+/// State shared by all replicas of a broker.
 pub(crate) struct Common {
     pub(crate) host: Host,
     pub(crate) members: Members,
     pub(crate) control: Control,
     pub(crate) rules: Rules,
     pub(crate) hot: HotLog,
-    /// The memory for recent batches of all logs.
+    /// The cache of recent batches, shared by all logs.
     pub(crate) recent: Recent,
-    /// Where the controller is asked, and logs' news are heard.
+    /// The thread that sends requests to the controller and handles log notifications.
     pub(crate) thread: Thread,
-    /// Why the first log failed that did, and who is told.
+    /// The first log failure. `failure_signal` is notified when it is set.
     pub(crate) failed: Mutex<Option<io::Error>>,
     pub(crate) fails: Notify,
     pub(crate) retention: Retention,
 }
 
-/// A partition that this broker keeps a copy of.
+/// This broker's replica of a partition.
 pub(crate) struct Replica {
     pub(crate) place: Place,
     pub(crate) log: Log,
@@ -61,11 +61,11 @@ pub(crate) struct Replica {
     state: Mutex<State>,
     limits: Mutex<Limits>,
     gate: RwLock<()>,
-    /// The log of a replica begins elsewhere.
+    /// Notified when a follower's log start offset changes.
     begun: Notify,
 }
 
-/// A batch that is in the log.
+/// The leader epoch and offsets of an appended batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Entered {
     pub(crate) epoch: i32,
@@ -74,19 +74,20 @@ pub(crate) struct Entered {
     pub(crate) repeated: bool,
 }
 
-/// What a fetch finds.
+/// The result of looking up a fetch offset.
 #[derive(Debug)]
 pub(crate) enum Found {
-    /// Nothing, for this reason.
+    /// The fetch fails with this error.
     Error(Kafka),
-    /// The follower's log parts from this one's there: the largest epoch that both may have, and its end.
+    /// The follower's log diverges from the leader's. Holds the latest epoch that both may share,
+    /// and its end offset.
     Diverging(i32, i64),
-    /// Whatever lies before `before`, which may be nothing.
+    /// Records below offset `before` can be read. There may be none.
     Records { before: i64, watermark: i64, epoch: i32 },
 }
 
 impl Replica {
-    /// Opens the log of a partition. What it says becomes known to nobody before the metadata do.
+    /// Opens a partition's log. The replica serves no requests until the metadata gives it a role.
     pub(crate) async fn open(
         common: &Arc<Common>,
         own: &Own,
@@ -111,7 +112,7 @@ impl Replica {
             Replica { place, log, common, me, state, limits, gate, begun }
         });
         let _ = known.set(Arc::downgrade(&replica));
-        // Now it is heard what holds.
+        // Reapply the policy now that the progress callback can reach the replica.
         replica.log.govern(replica.log.policy());
         Ok(replica)
     }
@@ -120,7 +121,7 @@ impl Replica {
         &self.common.rules
     }
 
-    /// Lets something happen to the partition, and what follows from it.
+    /// Runs a state change under the lock and applies its effects.
     fn happens(&self, what: impl FnOnce(&mut Partition) -> Effects) {
         let mut state = self.state.lock();
         let effects = what(&mut state.partition);
@@ -168,7 +169,8 @@ impl Replica {
         }
     }
 
-    /// Asks the controller for other in-sync replicas until it has said yes or no, or nobody wants it.
+    /// Spawns a task that sends an ISR proposal until the controller accepts or rejects it, or it
+    /// becomes obsolete.
     fn ask(&self, ask: Ask) {
         let Some(replica) = self.me.upgrade() else { return };
         drop(self.common.thread.spawn("isr_ask", async move { replica.asking(ask).await }));
@@ -188,14 +190,14 @@ impl Replica {
             let stale =
                 [Kafka::InvalidUpdateVersion, Kafka::FencedLeaderEpoch, Kafka::IneligibleReplica];
             if stale.iter().any(|error| error.code() == code) {
-                // The metadata are about to say something newer.
+                // Newer metadata is on its way.
                 return;
             }
             host.clock().sleep(PAUSE).await;
         }
     }
 
-    /// The metadata say something about the partition.
+    /// Applies the partition's state from the metadata.
     pub(crate) async fn said(&self, said: &PartitionState, fenced: &[i32]) -> io::Result<()> {
         let changes = {
             let partition = &self.state.lock().partition;
@@ -207,7 +209,7 @@ impl Replica {
         };
         let now = self.common.host.now();
         self.happens(|partition| {
-            // Under the lock: what becomes durable later is told to whoever leads then.
+            // Read the offsets under the lock, so that any later fsync is reported to the new role.
             let ends = Ends { end: self.log.end(), durable: self.log.durable() };
             partition.update((said, fenced), ends, now)
         });
@@ -220,13 +222,13 @@ impl Replica {
         Ok(())
     }
 
-    /// This broker is about to end: it neither leads nor follows.
+    /// Stops leading or following before shutdown.
     pub(crate) async fn retire(&self) {
         let _alone = self.gate.write().await;
         self.happens(Partition::retire);
     }
 
-    /// The topic is deleted: nobody is served any more, and the log takes nothing more.
+    /// Stops serving requests and closes the log, because the topic was deleted.
     pub(crate) async fn remove(&self) {
         {
             let _alone = self.gate.write().await;
@@ -235,13 +237,13 @@ impl Replica {
         self.log.close().await;
     }
 
-    /// The topic's settings are these now.
+    /// Applies the topic's current settings.
     pub(crate) fn govern(&self, settings: &Settings, own: &Own) {
         let min_isr = settings.in_force("min.insync.replicas", own);
         self.state.lock().partition.need(usize::try_from(min_isr).unwrap_or(1));
         let most = u64::try_from(settings.in_force("max.message.bytes", own)).unwrap_or(0);
         *self.limits.lock() = Limits::new(most, own.request_max.0);
-        // What is negative has no limit.
+        // A negative value means unlimited.
         let limit = |name| u64::try_from(settings.in_force(name, own)).ok();
         self.log.govern(Policy {
             retention: limit("retention.ms").map(Duration::from_millis),
@@ -250,12 +252,12 @@ impl Replica {
         });
     }
 
-    /// How much producers may send.
+    /// The size limits for produced batches.
     pub(crate) fn limits(&self) -> Limits {
         *self.limits.lock()
     }
 
-    /// Whether a replica lags for too long.
+    /// Proposes an ISR shrink if a follower has lagged for too long.
     pub(crate) fn look(&self) {
         let now = self.common.host.now();
         let mut state = self.state.lock();
@@ -265,16 +267,17 @@ impl Replica {
         }
     }
 
-    // What producers do.
+    // Produce path.
 
-    /// Puts a batch into the log, if this broker leads and enough replicas are in sync.
+    /// Appends a batch if this broker is the leader and, for acks=all, the ISR is large enough.
     pub(crate) async fn append(
         &self,
         thread: &Thread,
         acks: i16,
         batch: Batch,
     ) -> Result<Entered, (Kafka, &'static str)> {
-        // Before the gate: who is held back is not to hold up a change of the role.
+        // Wait before taking the role lock, so that backpressure on a producer cannot delay a role
+        // change.
         self.log.has_room().await;
         let _shared = self.gate.read().await;
         let epoch = {
@@ -297,7 +300,8 @@ impl Replica {
         Ok(Entered { epoch, first, last, repeated })
     }
 
-    /// Has a request wait for what it has put into the log; `None` if there is nothing left to wait for.
+    /// Registers a produce request as waiting for its appended batch. Returns `None` if there is
+    /// nothing left to wait for.
     pub(crate) async fn wait(
         &self,
         thread: &Thread,
@@ -334,18 +338,19 @@ impl Replica {
         Some(name)
     }
 
-    /// Who waited gives up, because its time is up.
+    /// Removes a waiter that timed out, and emits an event.
     pub(crate) fn expired(&self, name: Name) {
         self.gone(name);
         self.common.host.emit(Event::WaitExpired { place: self.place.clone(), end: name.0 });
     }
 
-    /// Who waited has gone.
+    /// Removes a waiter whose request was dropped.
     pub(crate) fn gone(&self, name: Name) {
         self.state.lock().waits.give_up(name);
     }
 
-    /// Tells a producer that its batch is where it was to be, if this broker may still say so.
+    /// Emits the acknowledgement of a batch. Fails if leadership was lost or, for acks=all, the ISR
+    /// has become too small.
     pub(crate) fn acknowledge(
         &self,
         entered: Entered,
@@ -374,9 +379,10 @@ impl Replica {
         Ok(())
     }
 
-    // What consumers and followers do.
+    // Fetch path.
 
-    /// What a consumer, or a follower (`by`) whose last record is of `last_epoch`, finds at an offset.
+    /// Looks up `offset` for a fetch. `follower_id` is `None` for a consumer. `last_epoch` is the
+    /// leader epoch of the follower's last record.
     pub(crate) fn find(&self, by: Option<i32>, epoch: i32, offset: i64, last_epoch: i32) -> Found {
         let state = self.state.lock();
         let partition = &state.partition;
@@ -403,7 +409,8 @@ impl Replica {
             Some(_) => self.log.base(),
             None => self.log.start(),
         };
-        // A follower's records before the first that this log has may be other ones than there were.
+        // The follower's records before this log's first offset cannot be verified and may have
+        // diverged.
         let doubtful =
             by.is_some() && offset == start && last_epoch >= 0 && !self.log.knows_before();
         if doubtful || !(start..=self.log.end()).contains(&offset) {
@@ -412,13 +419,15 @@ impl Replica {
         Found::Records { before, watermark: partition.watermark(), epoch: partition.epoch() }
     }
 
-    /// Before where followers may copy. A leader whose own copy does not count has it on its disk first.
+    /// The offset up to which followers may fetch. With `two_without_self`, the leader offers only
+    /// durable records.
     fn offered(&self) -> i64 {
         if self.rules().two_without_self { self.log.durable() } else { self.log.end() }
     }
 
-    /// A follower whose log agreed with this one in the leader's `epoch` asks for what comes at `offset`;
-    /// with the epoch of its registration, which must be the newest. Its log begins at `start`.
+    /// Handles a fetch at `offset` from a follower whose log matched the leader's in `epoch`.
+    /// `follower` is its id and broker epoch, which must be current. `start` is its log start
+    /// offset.
     pub(crate) fn fetched(
         &self,
         follower: (i32, i64),
@@ -430,7 +439,8 @@ impl Replica {
         state.partition.admits(epoch)?;
         let (id, boot) = follower;
         let known = |image: &Image| image.brokers.get(&id).is_some_and(|b| b.epoch == boot);
-        // Under the lock: a newer registration is known before its consequences for this partition are.
+        // Check under the lock: a new registration appears in the metadata before its effects reach
+        // this partition.
         let unchecked = self.rules().plants.registration_unchecked;
         if !unchecked && !self.common.control.metadata().with(known) {
             return Err(Kafka::StaleBrokerEpoch);
@@ -443,7 +453,8 @@ impl Replica {
         Ok(())
     }
 
-    /// The first offset that a replica has which may lead; waits, for so long at most, until that is `start`.
+    /// Waits until the low watermark reaches `start` or the deadline passes, and returns the low
+    /// watermark.
     pub(crate) async fn low_watermark(&self, start: i64, until: Mono) -> Result<i64, Kafka> {
         let clock = self.common.host.clock();
         loop {
@@ -458,7 +469,7 @@ impl Replica {
         }
     }
 
-    /// Notifies `signal` once there is more to find.
+    /// Notifies `signal` once records past offset `beyond` can be fetched.
     pub(crate) fn watch(&self, beyond: i64, follower: bool, signal: &Arc<Notify>, token: u64) {
         let mut state = self.state.lock();
         state.waits.watch(beyond, follower, signal, token);
@@ -466,37 +477,39 @@ impl Replica {
         state.waits.moved(self.offered(), visible);
     }
 
-    /// Who had that token no longer watches.
+    /// Removes the watcher registered with `token`.
     pub(crate) fn unwatch(&self, token: u64) {
         self.state.lock().waits.unwatch(token);
     }
 
-    /// Looks at the partition.
+    /// Calls `f` with the partition state locked.
     pub(crate) fn see<R>(&self, look: impl FnOnce(&Partition) -> R) -> R {
         look(&self.state.lock().partition)
     }
 
-    // What following a leader takes.
+    // Follower path.
 
-    /// The log alone, while a follower changes it.
+    /// Takes the role lock exclusively, so that a follower can modify the log.
     pub(crate) async fn alone(&self) -> RwLockWriteGuard<'_, ()> {
         self.gate.write().await
     }
 
-    /// The leader of that epoch has said how far it is visible.
+    /// Applies a high watermark received from a leader, given as (id, leader epoch).
     pub(crate) fn heard(&self, by: (i32, i32), watermark: i64) {
         let end = self.log.end();
         self.happens(|partition| partition.heard(by, watermark, end));
     }
 
-    /// Begins anew at `base`, because the leader has nothing from before. The caller has the log alone.
+    /// Empties the log and restarts it at `base`, because the leader has no earlier records. The
+    /// caller must hold the exclusive lock.
     pub(crate) async fn begin_anew(&self, base: i64) -> io::Result<()> {
         self.log.begin_anew(base).await?;
         self.state.lock().partition.emptied(base);
         Ok(())
     }
 
-    /// Cuts the log, because the leader's parts from it there. The caller has it alone.
+    /// Truncates the log to `end`, where it diverges from the leader's. The caller must hold the
+    /// exclusive lock.
     pub(crate) async fn cut(&self, end: i64) -> io::Result<()> {
         if end >= self.log.end() {
             return Ok(());

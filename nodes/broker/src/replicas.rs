@@ -1,11 +1,11 @@
-//! All partitions that a broker keeps copies of. It opens what lies on its disk at boot and what the
-//! metadata give it later, tells each partition what the metadata say of it, and keeps the lists of what
-//! is fetched from whom. Only what has changed since the last look is told again.
+//! All replicas on a broker. Opens the logs found on disk at boot and those that the metadata
+//! assigns later, applies metadata changes to each partition, and assigns partitions to the fetcher
+//! of each leader. Only changes since the last metadata image are applied.
 //!
-//! A copy of a topic that is deleted goes, with its folder, once this boot is registered: only then are the
-//! metadata as new as that. A topic that is created again under an old name is another: a file in each of its
-//! folders names it, so what a broker kept that was away meanwhile is known for old. Left out: copies that
-//! move to other brokers.
+//! A deleted topic's replicas and directories are removed only after this boot has registered,
+//! because only then is the metadata recent enough. A topic that is recreated under the same name
+//! is a different topic. A marker file in each of its directories identifies it, so a broker that
+//! was offline can recognise stale replicas. Not supported: partition reassignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -23,29 +23,29 @@ use crate::follow::Fetcher;
 use crate::place::Place;
 use crate::replica::{Common, Replica};
 
-/// A copy, and whose it is: the topic's mark.
+/// A replica and the marker id of its topic.
 type Marked = (Arc<Replica>, u64);
 type ByTopic = BTreeMap<Arc<str>, BTreeMap<u32, Marked>>;
 
-/// Where the files of a copy go that is removed, and from there nowhere.
+/// The directory that a removed replica's files are moved to before they are deleted.
 const GONE: &str = "gone/";
 
-/// The file that says that a broker was stopped as it should be.
+/// The marker file of a clean shutdown.
 pub(crate) const STOPPED: &str = "log/stopped";
 
-/// The partitions of a broker.
+/// The replicas of a broker.
 pub(crate) struct Replicas {
     pub(crate) common: Arc<Common>,
     own: Own,
     all: Mutex<ByTopic>,
-    /// By leader.
+    /// One fetcher per leader id.
     fetchers: Mutex<BTreeMap<i32, Arc<Fetcher>>>,
-    /// Wakes who waits for a partition to be in line with the metadata.
+    /// Notified when metadata has been applied to a partition.
     followed: Notify,
 }
 
 impl Replicas {
-    /// None yet.
+    /// Creates an empty set of replicas.
     pub(crate) fn new(common: Arc<Common>, own: &Own) -> Replicas {
         let all = Mutex::default();
         let fetchers = Mutex::default();
@@ -53,13 +53,13 @@ impl Replicas {
         Replicas { common, own: own.clone(), all, fetchers, followed }
     }
 
-    /// This broker's copy of a partition.
+    /// Returns this broker's replica of a partition.
     pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<Arc<Replica>> {
         let partition = u32::try_from(partition).ok()?;
         self.all.lock().get(topic)?.get(&partition).map(|(replica, _)| replica.clone())
     }
 
-    /// All of them, in the order of their names.
+    /// Returns all replicas, ordered by topic and partition.
     pub(crate) fn all(&self) -> Vec<Arc<Replica>> {
         self.marked().into_iter().map(|(replica, _)| replica).collect()
     }
@@ -75,8 +75,8 @@ impl Replicas {
         Ok(topic.entry(place.partition).or_insert((replica, mark)).0.clone())
     }
 
-    /// Opens every log that is on the disk. Says whether the last boot left word that all of them are whole;
-    /// that holds for this start alone.
+    /// Opens every log on disk. Returns whether the previous shutdown was clean, and removes the
+    /// marker so that it applies to this boot only.
     pub(crate) async fn open_found(&self) -> io::Result<bool> {
         let disk = self.common.host.disk();
         let names = disk.list("log/").await?;
@@ -101,14 +101,15 @@ impl Replicas {
         Ok(stopped)
     }
 
-    /// Opens a new copy of a topic's partition.
+    /// Creates and opens a new replica of a partition.
     async fn begin(&self, place: Place, topic: &Topic) -> io::Result<Arc<Replica>> {
         let mark = topic.mark();
         if mark != 0 {
             let host = &self.common.host;
             let epoch = topic.first_epoch;
             host.emit(Event::Deleted { place: place.clone(), epoch });
-            // The name says it all, and is durable before there is anything else in the folder.
+            // The marker file is empty and its name holds the id. Make it durable before the
+            // directory has any other file.
             host.disk()
                 .open(&format!("log/{place}/{mark}{MARK}"), OpenMode::CreateIfMissing)
                 .await?;
@@ -117,7 +118,8 @@ impl Replicas {
         self.open(place, mark).await
     }
 
-    /// Removes the copies of topics that are deleted, or that have another's name now.
+    /// Removes the replicas of topics that were deleted, or replaced by a new topic with the same
+    /// name.
     async fn remove_deleted(&self, image: &Image) -> io::Result<()> {
         let mut removed = Vec::new();
         for (replica, mark) in self.marked() {
@@ -144,9 +146,11 @@ impl Replicas {
         let names = disk.list("log/").await?;
         let there: BTreeSet<&str> = names.iter().filter_map(|n| n.split('/').nth(1)).collect();
         let removed = removed.iter().filter(|folder| there.contains(folder.as_str()));
-        // Under numbers, which come again: a folder stays behind on the disk when its files are gone.
+        // Use reusable numbers as names, because a directory stays on disk after its files are
+        // deleted.
         for (number, folder) in removed.enumerate() {
-            // Whole, and for good: a copy that lacks some of its files would be a damaged one.
+            // Move the whole directory atomically and durably. A replica with only some of its
+            // files would look corrupt.
             disk.rename(&format!("log/{folder}/"), &format!("{GONE}{number}/")).await?;
         }
         disk.sync_dir().await?;
@@ -161,7 +165,7 @@ impl Replicas {
         Ok(())
     }
 
-    /// Brings all partitions in line with the metadata; `before` is what they last were brought in line with.
+    /// Applies the metadata `image` to all partitions. `before` is the previously applied image.
     pub(crate) async fn follow(&self, before: &Image, image: &Image) -> io::Result<()> {
         let me = self.common.rules.me;
         if before.first_epoch != image.first_epoch {
@@ -200,12 +204,12 @@ impl Replicas {
         Ok(())
     }
 
-    /// Completes when another partition, or all of them, were brought in line with the metadata.
+    /// Completes the next time metadata has been applied to one or all partitions.
     pub(crate) fn followed(&self) -> Notified<'_> {
         self.followed.notified()
     }
 
-    /// Gives every fetcher its partitions.
+    /// Assigns each followed partition to the fetcher for its leader.
     fn assign(&self) {
         let mut lists: BTreeMap<i32, Vec<(Arc<Replica>, i32)>> = BTreeMap::new();
         for replica in self.all() {
@@ -224,13 +228,14 @@ impl Replicas {
         }
     }
 
-    /// How many writes wait for a sync in the log where that matters most, and how many may.
+    /// Returns the number of writes waiting for fsync in the log with the longest queue, and that
+    /// queue's capacity.
     pub(crate) fn queue_fill(&self) -> (u64, u64) {
         let fills = self.all().into_iter().map(|replica| replica.log.queue_fill());
         fills.max().unwrap_or((0, 1))
     }
 
-    /// This broker leads and follows nothing any more.
+    /// Stops leading and following all partitions.
     pub(crate) async fn retire(&self) {
         for replica in self.all() {
             replica.retire().await;
@@ -238,7 +243,7 @@ impl Replicas {
         self.assign();
     }
 
-    /// Makes everything durable that is in a log, and takes no more.
+    /// Makes all logs durable and closes them.
     pub(crate) async fn close(&self) {
         for replica in self.all() {
             replica.log.close().await;
@@ -246,17 +251,17 @@ impl Replicas {
     }
 }
 
-/// The partition that a file under `log/` belongs to, and what it is called there.
+/// Splits a path under `log/` into its partition and file name.
 fn place_of(name: &str) -> Option<(Place, &str)> {
     let (folder, file) = name.strip_prefix("log/")?.split_once('/')?;
     let (topic, partition) = folder.rsplit_once('-')?;
     Some((Place::new(topic, partition.parse().ok()?), file))
 }
 
-/// How a file ends whose name says which topic a folder is of.
+/// The suffix of the marker file that identifies a directory's topic.
 const MARK: &str = ".topic";
 
-/// The topic's mark, if the file says it.
+/// Returns the topic's marker id if `file` is a marker file.
 fn mark_of(file: &str) -> Option<u64> {
     file.strip_suffix(MARK)?.parse().ok()
 }
@@ -266,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_s_name_says_whose_it_is() {
+    fn log_paths_and_topic_markers_are_parsed() {
         let place = place_of("log/a-b.c-12/00000000000000000000.log");
         assert_eq!(place, Some((Place::new("a-b.c", 12), "00000000000000000000.log")));
         assert_eq!(

@@ -1,6 +1,5 @@
-//! What all partitions of a broker go by: the settings that decide when a record counts as replicated, and
-//! which defects are planted. Both are read once at boot, for they are asked at every request.
-//! Left out: settings that a topic has of its own (`control::Settings`).
+//! Broker-wide replication settings and injected bugs. Both are read once at boot, because every
+//! request uses them. Per-topic settings are in `control::Settings`.
 
 use std::time::Duration;
 
@@ -9,55 +8,57 @@ use host::Host;
 use crate::config::{Own, Quorum, Register, UncleanStop, WatermarkFrom};
 
 host::plants! {
-    /// Deliberate defects that checks must catch, each with what it does.
+    /// Injected bugs that the checks must catch, each with its description.
     pub(crate) struct Plants {
-        acked_at_write = "a produce request is answered when its batch is written, not synced",
-        all_means_min_isr = "acks=all is answered as soon as min.insync.replicas have the batch",
-        watermark_is_furthest = "the high watermark is the end of the longest in-sync log",
-        truncates_to_watermark = "a follower cuts its log to its own high watermark at a start",
-        isr_shrunk_locally = "a leader drops a replica before the controller has agreed",
-        epoch_unchecked = "nobody compares the epochs of a request with its own",
-        window_of_one = "an idempotent producer's last batch alone is remembered",
-        producers_not_rebuilt = "a new leader knows no producer of the batches it has copied",
-        fetch_beyond_watermark = "consumers read up to the end of the leader's log",
-        unclean_elected = "the controller elects any replica that lives, in sync or not",
-        min_isr_ignored = "acks=all is accepted with too few replicas in sync",
-        restart_keeps_epoch = "a leader that was restarted goes on in the epoch it had",
-        joins_isr_early = "a follower counts as in sync before it has all that is visible",
-        follower_acks_before_sync = "a follower asks for what follows before its disk has the rest",
-        wait_outlives_epoch = "who waited for replicas is answered by a broker that leads no more",
-        producer_id_reused = "the controller hands out producer ids again after an election",
+        acked_at_write = "a produce request is acknowledged after the write, before fsync",
+        all_means_min_isr = "acks=all is acknowledged as soon as min.insync.replicas replicas have the batch",
+        watermark_is_furthest = "the high watermark is the end offset of the longest log in the ISR",
+        truncates_to_watermark = "a broker truncates its log to its own high watermark when it starts following",
+        isr_shrunk_locally = "a leader removes a replica from the ISR before the controller confirms it",
+        epoch_unchecked = "the leader epoch of a request is not checked",
+        window_of_one = "only the last batch of an idempotent producer is remembered",
+        producers_not_rebuilt = "a new leader has no producer state for the batches it replicated",
+        fetch_beyond_watermark = "consumers can read past the high watermark, up to the leader's log end offset",
+        unclean_elected = "the controller elects any live replica, even one outside the ISR",
+        min_isr_ignored = "acks=all is accepted when the ISR is smaller than min.insync.replicas",
+        restart_keeps_epoch = "a restarted leader keeps its previous leader epoch",
+        joins_isr_early = "a follower joins the ISR before it reaches the high watermark",
+        follower_acks_before_sync = "a follower fetches the next records before it has fsynced the previous ones",
+        wait_outlives_epoch = "a former leader acknowledges produce requests that were waiting for replicas",
+        producer_id_reused = "the controller reuses producer ids after an election",
         rests_unmarked =
-            "damage of what a log wrote last is cut like a torn end, however long ago that was",
-        registration_unchecked = "what a broker had before it booted anew counts for what it has",
-        deleted_too_early = "retention deletes what not every replica in sync has",
-        deleted_comes_back = "after a start, records count again that were deleted",
-        emptied_in_sync = "a broker that comes back with an empty disk counts as in sync as before",
-        old_generation_commits = "a member of a group's old generation may commit",
-        commit_before_log = "a commit is acknowledged before the log has it",
-        offset_one_ahead = "a group is told that it has come one record further than it has",
-        offsets_read_anywhere = "every broker says how far a group has come, as far as it knows",
-        part_of_leader = "all members of a group are given the part of the one that leads them",
-        silence_ignored = "a group waits for members that are gone, for ever",
+            "corruption in a log's last write is truncated like a torn write, however old the \
+             write is",
+        registration_unchecked = "offsets that a broker reported before it restarted are still trusted",
+        deleted_too_early = "retention deletes records that some in-sync replicas do not have yet",
+        deleted_comes_back = "deleted records reappear after a restart",
+        emptied_in_sync = "a broker that restarts with an empty disk stays in the ISR",
+        old_generation_commits = "a member of an old group generation can commit offsets",
+        commit_before_log = "an offset commit is acknowledged before it is in the log",
+        offset_one_ahead = "OffsetFetch returns the committed offset plus one",
+        offsets_read_anywhere = "every broker serves committed offsets from its own, possibly stale, state",
+        part_of_leader = "every group member receives the group leader's assignment",
+        silence_ignored = "a group waits indefinitely for dead members",
     }
 }
 
-/// What all partitions of a broker go by.
+/// Replication settings shared by all partitions of a broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    /// This broker.
+    /// This broker's id.
     pub(crate) me: i32,
-    /// In-sync replicas that acks=all needs, of a partition that has as many.
+    /// The minimum ISR size for acks=all. Each partition caps it at its replica count.
     pub(crate) min_isr: usize,
-    /// How long a replica may lag.
+    /// How long a follower may lag before it is removed from the ISR.
     pub(crate) lag_max: Duration,
-    /// Nothing becomes visible while fewer replicas are in sync than acks=all needs.
+    /// Whether the high watermark stops advancing while the ISR is smaller than `min_isr`.
     pub(crate) strict: bool,
-    /// A leader begins with the metadata's watermark.
+    /// Whether a new leader takes its high watermark from the metadata.
     pub(crate) from_metadata: bool,
-    /// acks=all waits for two replicas besides the leader.
+    /// Whether acks=all waits for two replicas besides the leader.
     pub(crate) two_without_self: bool,
-    /// Who waits is noted after the replicas can see the records.
+    /// Whether a produce request is registered as waiting only after followers can fetch its
+    /// records.
     pub(crate) register_after: bool,
     pub(crate) plants: Plants,
 }

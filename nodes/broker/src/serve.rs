@@ -1,7 +1,8 @@
-//! What is done with a request, in two steps: what it enters is entered when it was read, and the rest is
-//! done when its turn to be answered has come. Only Produce enters anything.
+//! Request handling, in two steps. `begin_request` runs as soon as a request is read, and `respond`
+//! runs when the request is next in the connection's response order. Only Produce does any work in
+//! the first step: it appends its records.
 //!
-//! Left out: transactions. Who wants one is refused by code as soon as it asks who coordinates them.
+//! Not supported: transactions. FindCoordinator returns an error code for them.
 
 mod commits;
 mod fetch;
@@ -28,55 +29,57 @@ use crate::wire::{self, Request, RequestKind as Kind};
 
 pub(crate) use produce::Produce;
 
-/// How long a client waits at most for partitions that this broker is about to lead.
+/// The maximum time that a request waits for a partition that this broker is about to lead.
 const OPENING: Duration = Duration::from_secs(1);
 
-/// Who asks over a connection.
+/// The client of a connection.
 pub(crate) struct Caller {
-    /// The name of its machine.
+    /// The client's host name.
     pub(crate) peer: String,
-    /// Wakes a request that waits for records.
+    /// Wakes a fetch that is waiting for records.
     pub(crate) signal: Arc<Notify>,
 }
 
-/// A request that waits for its turn.
+/// A request that is queued for its response.
 pub(crate) enum Turn {
-    /// Records that are in the log.
+    /// A produce request whose records have been appended.
     Produce(Produce),
-    /// Everything is yet to be done.
+    /// A request that has not been processed yet.
     Serve(Request),
-    /// There is an answer already.
+    /// A response that is already encoded.
     Ready(Class, Chunks),
 }
 
-/// What reading a request has led to.
+/// The outcome of the first step of handling a request.
 pub(crate) enum Entry {
-    /// It waits for its turn.
+    /// Queue the request for its response.
     Turn(Box<Turn>),
-    /// It has no answer.
+    /// The request needs no response.
     Done,
-    /// There is no answer but the connection's end.
+    /// Close the connection without a response.
     Close,
 }
 
-/// An answer and its class, if there is one.
+/// An encoded response and its message class, if the request has a response.
 pub(crate) type Answer = io::Result<Option<(Class, Chunks)>>;
 
-/// The kind of work that reading a frame is: followers' fetches have a price of their own.
+/// Returns the kind of CPU work that parsing `frame` is charged as. Fetch requests have a separate
+/// cost.
 pub(crate) fn work_of(frame: &Chunks) -> &'static str {
-    // The api's number comes first.
+    // A request starts with its API key.
     let fetches = frame.parts().next().is_some_and(|head| head.starts_with(&[0, 1]));
     if fetches { "fetch_request" } else { "request" }
 }
 
-/// Whether a client's software may be called so, by Kafka's rule.
+/// Whether `name` is a valid client software name by Kafka's rule.
 fn is_software(name: &str) -> bool {
     let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     let outer = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
     outer(name.chars().next()) && outer(name.chars().last()) && name.chars().all(inner)
 }
 
-/// This broker's copy of a partition. Who was sent here by metadata that are ahead of it may come again.
+/// Returns this broker's replica of a partition. The error is retriable, because the client's
+/// metadata may be newer than the broker's.
 fn find(broker: &Broker, topic: &str, partition: i32) -> Result<Arc<Replica>, Kafka> {
     if let Some(replica) = broker.replicas.get(topic, partition) {
         return Ok(replica);
@@ -86,9 +89,9 @@ fn find(broker: &Broker, topic: &str, partition: i32) -> Result<Arc<Replica>, Ka
     Err(if known { Kafka::NotLeaderOrFollower } else { Kafka::UnknownTopicOrPartition })
 }
 
-/// This broker's copy of a partition that a client takes it to lead. Metadata are ahead of what follows from
-/// them: the log of a new topic may yet have to be opened, and the one who sent the client here may have
-/// heard of the topic first. Both are waited for up to that time, and nothing else.
+/// Returns the replica of a partition that a client expects this broker to lead. Waits until
+/// `deadline` in two cases only: a new topic's log is not open yet, or the topic is not in this
+/// broker's metadata yet because another broker learnt of it first.
 async fn find_leader(
     broker: &Broker,
     topic: &str,
@@ -100,7 +103,7 @@ async fn find_leader(
         let replica = replicas.get(topic, partition);
         replica.filter(|replica| replica.see(|partition| partition.leads()))
     };
-    // A broker that looks from time to time who leads what has nothing to wait for.
+    // A broker that polls for leadership changes does not wait.
     let is_told = broker.own.discovery_interval.is_zero();
     let about_to = || {
         let image = broker.control.metadata().whole();
@@ -124,8 +127,8 @@ async fn find_leader(
     }
 }
 
-/// Deletes topics. Metadata are ahead of what follows from them: the answer waits until this broker's copies
-/// are gone too, or they would acknowledge records after it.
+/// Handles DeleteTopics. The metadata changes before the replicas do, so the response waits until
+/// the local replicas are removed. Otherwise they could acknowledge records after the deletion.
 async fn delete_topics(broker: &Broker, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let names = request.topic_names.clone();
     let is_meant =
@@ -150,7 +153,7 @@ async fn delete_topics(broker: &Broker, request: DeleteTopicsRequest) -> DeleteT
     }
 }
 
-/// Enters what a request wants to enter.
+/// Runs the first step of handling a request, which appends the records of a Produce.
 pub(crate) async fn enter(broker: &Arc<Broker>, thread: &Thread, request: Request) -> Entry {
     let version = request.version;
     let correlation = request.correlation;
@@ -160,7 +163,7 @@ pub(crate) async fn enter(broker: &Arc<Broker>, thread: &Thread, request: Reques
     }
 }
 
-/// Answers a request whose turn it is.
+/// Builds the response to the next queued request.
 pub(crate) async fn answer(
     broker: &Arc<Broker>,
     thread: &Thread,
@@ -183,7 +186,7 @@ async fn serve(broker: &Arc<Broker>, request: Request, caller: &Caller) -> Answe
             wire::response(version, correlation, &$answer)
         };
     }
-    /// What only the controller can answer.
+    /// Handles a request that only the controller can serve.
     macro_rules! ask {
         ($ask:ident $told:ident $body:expr) => {
             match control.serve(Ask::$ask($body)).await {
@@ -230,7 +233,7 @@ async fn serve(broker: &Arc<Broker>, request: Request, caller: &Caller) -> Answe
         Kind::BrokerRegistration(body) => ask!(Register Registered body),
         Kind::BrokerHeartbeat(body) => ask!(Heartbeat Heartbeat body),
         Kind::AllocateProducerIds(body) => ask!(Ids Ids body),
-        // It entered the log when it was read.
+        // Produce is handled in `begin_request`.
         Kind::Produce(_) => Err(io::ErrorKind::InvalidInput.into()),
     };
     Ok(Some((class, frame?)))

@@ -1,10 +1,10 @@
-//! The node: consensus on the metadata underneath, the copies of partitions on it, and a listener for
-//! everybody on top. It listens before it is known to the controller, because the controller itself is
-//! asked over this port; it leads nothing before that, so clients find nobody here.
+//! The broker node: Raft for the metadata, the partition replicas, and one listener for both
+//! clients and peers. The broker listens before it registers, because requests to the controller
+//! use the same port. It leads no partition until it has registered.
 //!
-//! Asked to stop, a broker has the controller hold it for gone, so that others lead, and then ends; a log
-//! that fails, or one that is damaged when it is opened, ends it with the error. Left out: telling peers
-//! from clients, who share one bound on connections.
+//! On a stop request, the broker asks the controller to fence it, so that leadership moves to other
+//! brokers, and then exits. If a log fails, or is corrupt when opened, the broker exits with that
+//! error. Peers and clients are not distinguished and share one connection limit.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -35,11 +35,12 @@ use crate::retention::Retention;
 use crate::rules::Rules;
 use crate::watermark::Watermarks;
 
-/// Pause after a failed accept.
+/// Delay after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
-/// How long a broker that stops waits for others to lead, and how long its last answers may take to leave.
+/// How long a stopping broker waits for leadership to move, and then for its last responses to be
+/// sent.
 const FAREWELL: Duration = Duration::from_secs(1);
-/// The names of the threads that serve.
+/// The names of the worker threads.
 const WORKERS: &str = "worker-0 worker-1 worker-2 worker-3 worker-4 worker-5 worker-6 worker-7 worker-8 \
                        worker-9 worker-10 worker-11 worker-12 worker-13 worker-14 worker-15";
 
@@ -50,7 +51,7 @@ struct Open {
     answering: Task,
 }
 
-/// What all connections of a broker share.
+/// State shared by all connections of a broker.
 pub(crate) struct Broker {
     pub(crate) host: Host,
     pub(crate) own: Own,
@@ -66,11 +67,13 @@ pub(crate) struct Broker {
     open: Mutex<BTreeMap<u64, Open>>,
 }
 
-/// Runs a broker until it is stopped or its disk fails; called at each boot.
+/// Runs a broker until it is stopped or its disk fails. Called at each boot.
 pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
     config.validate().map_err(invalid)?;
-    let me = members.get(members.me).ok_or_else(|| invalid("this host is no member".into()))?;
+    let me = members
+        .get(members.me)
+        .ok_or_else(|| invalid("this host is not a cluster member".into()))?;
     let own = config.own.clone();
     let peers =
         Wires { host: host.clone(), thread: host.thread("control"), known: Mutex::default() };
@@ -113,28 +116,29 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     broker.end(outcome).await
 }
 
-/// How a broker's life ended.
+/// The reason that a broker exits.
 enum End {
-    /// It was asked to stop.
+    /// A stop was requested.
     Asked,
-    /// Consensus or a log failed, or consensus ended.
+    /// Raft or a log failed, or Raft exited.
     Because(io::Result<()>),
 }
 
 impl Broker {
-    /// A number that nobody else has in this boot.
+    /// Returns an id that is unique within this boot.
     pub(crate) fn number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Serves until it is time to end.
+    /// Serves requests until a stop or a failure.
     async fn live(self: &Arc<Broker>) -> End {
         let mut follows = pin!(self.follow());
         let mut ended = pin!(self.control.raft().ended());
         let mut stopping = pin!(self.host.stopping());
         let mut failing = pin!(self.failing());
         poll_fn(|cx| {
-            // Consensus hears of a stop as well, and may be the first to end over it.
+            // Check for a stop first, because Raft also receives it and may exit before the broker
+            // does.
             if stopping.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(End::Asked);
             }
@@ -161,8 +165,8 @@ impl Broker {
         }
     }
 
-    /// Opens what is on the disk, makes this boot known, and does what the metadata say from then on. Returns
-    /// with an error alone.
+    /// Opens the logs on disk, registers with the controller, and then applies metadata changes.
+    /// Returns only on error.
     async fn follow(self: &Arc<Broker>) -> io::Error {
         let stopped = match self.replicas.open_found().await {
             Ok(stopped) => stopped || self.own.unclean_stop == UncleanStop::Trusted,
@@ -193,14 +197,14 @@ impl Broker {
         }
     }
 
-    /// Leaves word that all logs are whole.
+    /// Writes the clean shutdown marker, which records that all logs are intact.
     async fn stopped(&self) -> io::Result<()> {
         let disk = self.host.disk();
         disk.open(STOPPED, OpenMode::CreateIfMissing).await?;
         disk.sync_dir().await
     }
 
-    /// Ends: others are to lead, who waits here is told so, and what is in the logs becomes durable.
+    /// Shuts down: hands over leadership, fails waiting requests and makes the logs durable.
     async fn end(&self, end: End) -> io::Result<()> {
         let outcome = match end {
             End::Asked => {
@@ -224,7 +228,7 @@ impl Broker {
         outcome
     }
 
-    /// Ends all connections once their last answers have left, or have had the time to.
+    /// Closes all connections once their last responses are sent or `SHUTDOWN_TIMEOUT` has passed.
     async fn close(&self) {
         let open = std::mem::take(&mut *self.open.lock());
         let mut answering = Vec::new();
@@ -242,22 +246,24 @@ impl Broker {
     }
 }
 
-/// The error of a log, with what is to be done about it where there are so many brokers.
+/// Adds recovery advice to a log error. The advice depends on the number of brokers.
 fn advise(why: &io::Error, brokers: usize) -> io::Error {
     let advice = match why.kind() {
-        // It says already which version is to run.
+        // This error already names the version to run.
         io::ErrorKind::Unsupported => return io::Error::new(why.kind(), why.to_string()),
         io::ErrorKind::InvalidData if brokers > 1 => {
-            "if others have copies, start this broker with an empty folder, into which it copies all anew; \
-             else put the file back from a backup"
+            "if other brokers have replicas, start this broker with an empty directory so that \
+             it replicates everything again; otherwise restore the file from a backup"
         }
-        io::ErrorKind::InvalidData => "put the file back from a backup: no other broker has a copy",
-        _ => "see to the disk, then start this broker again: it goes on from what its files hold",
+        io::ErrorKind::InvalidData => {
+            "restore the file from a backup: no other broker has a replica"
+        }
+        _ => "fix the disk, then restart this broker: it will recover from its files",
     };
     io::Error::new(why.kind(), format!("{why}; {advice}"))
 }
 
-/// Looks from time to time whether a replica lags for too long.
+/// Periodically checks every replica for lagging followers.
 async fn look(broker: Arc<Broker>) {
     loop {
         broker.host.clock().sleep(broker.own.replica_lag_max / 2).await;
@@ -279,7 +285,8 @@ async fn accept(broker: Arc<Broker>, listener: Listener) {
     }
 }
 
-/// Starts the two tasks of a connection, on the worker whose turn it is. Whichever ends first ends the other.
+/// Spawns a connection's two tasks on the next worker, round-robin. Whichever task ends first
+/// cancels the other.
 fn welcome(broker: &Arc<Broker>, conn: Conn) {
     let number = broker.number();
     let thread = broker.workers[number as usize % broker.workers.len()].clone();
@@ -308,10 +315,10 @@ fn welcome(broker: &Arc<Broker>, conn: Conn) {
     open.insert(number, Open { line, receiving, answering });
 }
 
-/// The place of a connection that is dialled when it is needed.
+/// A slot for a connection that is opened on demand.
 type Wire = Arc<tokio::sync::Mutex<Option<Channel>>>;
 
-/// The way to other brokers: one connection to each.
+/// Connections to the other brokers, one per broker.
 struct Wires {
     host: Host,
     thread: Thread,
@@ -343,7 +350,7 @@ impl Peers for Wires {
             match host.clock().within(within, asked).await {
                 Some(told) => told,
                 None => {
-                    // What does not answer may be broken and not know it.
+                    // Drop the connection after a timeout, because it may be half-open.
                     *wire.lock().await = None;
                     Err(io::ErrorKind::TimedOut.into())
                 }

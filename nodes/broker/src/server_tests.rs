@@ -1,6 +1,6 @@
-//! One whole broker on a real machine, and what it answers over its own port where a code or a text is what
-//! counts: new topics, batches that are too long, epochs that nobody led in, zstd for who does not know it,
-//! coordinators that are not there.
+//! Tests of a complete broker on the real backend that check the error codes and messages in its
+//! responses: new topics, oversized batches, unknown leader epochs, zstd with old protocol
+//! versions, and unavailable coordinators.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::future::Future;
@@ -30,7 +30,7 @@ use crate::wire::{Fetching, Produced, ProducedTopic, text, topic_name};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What the work comes to that is done beside a broker, over a connection to it.
+/// Starts a broker, runs `work` with a connection to it, and returns the result.
 fn with_broker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     name: &str,
     work: impl FnOnce(Channel) -> F + Send + 'static,
@@ -62,7 +62,7 @@ fn with_broker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         };
         let _ = tx.send(work(channel).await);
     });
-    let out = rx.recv_timeout(PATIENCE).expect("it comes to an end in time");
+    let out = rx.recv_timeout(PATIENCE).expect("the test should finish before the timeout");
     machine.shutdown();
     let _ = std::fs::remove_dir_all(dir);
     out
@@ -99,14 +99,14 @@ fn one(codec: Codec) -> Bytes {
 }
 
 #[test]
-fn a_new_topic_takes_its_first_record_and_a_long_batch_costs_no_connection() {
+fn new_topic_accepts_records_and_oversized_batch_keeps_connection_open() {
     with_broker("first", |channel| async move {
         for number in 0..10 {
             let name = format!("new-{number}");
             assert_eq!(create(&channel, &name, 3, 1).await, (0, String::new()));
             assert_eq!(produce(&channel, &name, one(Codec::None)).await.error_code, 0, "{name}");
         }
-        // A batch that says that it has 64 MiB, and has them.
+        // A 64 MiB batch with a matching length field.
         let mut long = vec![0; 64 << 20];
         long[8..12].copy_from_slice(&((64 << 20) - 12i32).to_be_bytes());
         long[16] = 2;
@@ -115,18 +115,18 @@ fn a_new_topic_takes_its_first_record_and_a_long_batch_costs_no_connection() {
         let why = told.error_message.unwrap();
         assert!(why.contains("67108864") && why.contains("1048588"), "{why}");
         let told = produce(&channel, "new-0", one(Codec::None)).await;
-        assert_eq!((told.error_code, told.base_offset), (0, 1), "over the same connection");
+        assert_eq!((told.error_code, told.base_offset), (0, 1), "the connection is still usable");
     });
 }
 
-/// The code for one more record, and where it is.
+/// Produces one record and returns the error code and base offset.
 async fn next(channel: &Channel) -> (i16, i64) {
     let told = produce(channel, "t", one(Codec::None)).await;
     (told.error_code, told.base_offset)
 }
 
 #[test]
-fn a_topic_that_is_deleted_is_gone_and_another_of_its_name_begins_anew() {
+fn recreated_topic_starts_empty() {
     with_broker("deleted", |channel| async move {
         for _ in 0..3 {
             assert_eq!(create(&channel, "t", 2, 1).await, (0, String::new()));
@@ -141,31 +141,35 @@ fn a_topic_that_is_deleted_is_gone_and_another_of_its_name_begins_anew() {
 }
 
 #[test]
-fn a_failed_log_says_what_to_do() {
+fn log_failure_includes_recovery_advice() {
     use std::io::ErrorKind::{InvalidData, StorageFull, Unsupported};
     let cases = [
-        (InvalidData, 3, "its end; if others have copies, start this broker with an empty folder"),
-        (InvalidData, 1, "its end; put the file back from a backup"),
-        (StorageFull, 1, "its end; see to the disk"),
+        (
+            InvalidData,
+            3,
+            "its end; if other brokers have replicas, start this broker with an empty directory",
+        ),
+        (InvalidData, 1, "its end; restore the file from a backup"),
+        (StorageFull, 1, "its end; fix the disk"),
     ];
     for (kind, brokers, words) in cases {
         let told = advise(&io::Error::new(kind, "its end"), brokers).to_string();
         assert!(told.starts_with(words), "{told}");
     }
     let told = advise(&io::Error::new(Unsupported, "run that version"), 3);
-    assert_eq!(told.to_string(), "run that version", "nothing is wrong with the disk");
+    assert_eq!(told.to_string(), "run that version", "a version error gets no disk advice");
 }
 
 #[test]
-fn topics_that_are_not_made_say_why() {
+fn create_topics_errors_explain_the_cause() {
     with_broker("texts", |channel| async move {
         create(&channel, "t", 1, 1).await;
         let cases = [
-            ("t", 1, 1, 36, "there is a topic `t` already"),
-            ("a/b", 1, 1, 17, "`a/b` is no topic's name"),
+            ("t", 1, 1, 36, "the topic `t` already exists"),
+            ("a/b", 1, 1, 17, "invalid topic name `a/b`"),
             ("u", 1001, 1, 37, "1 to 1000 partitions"),
-            ("u", 1, 2, 38, "2 copies of a partition need as many brokers, and there are 1"),
-            ("u", 1, 0, 38, "at least one copy"),
+            ("u", 1, 2, 38, "replication factor 2 exceeds the number of brokers (1)"),
+            ("u", 1, 0, 38, "the replication factor must be at least 1"),
         ];
         for (name, partitions, copies, code, words) in cases {
             let told = create(&channel, name, partitions, copies).await;
@@ -175,17 +179,17 @@ fn topics_that_are_not_made_say_why() {
 }
 
 #[test]
-fn what_is_not_there_is_answered_as_kafka_does() {
+fn unsupported_and_unknown_cases_match_kafka() {
     with_broker("codes", |channel| async move {
         create(&channel, "t", 1, 1).await;
         produce(&channel, "t", one(Codec::None)).await;
-        // Whoever speaks a version from before zstd is not to send it.
+        // Produce versions before 7 must not send zstd batches.
         for (version, code) in [(6, 76), (7, 0)] {
             let told = produce_as(version, &channel, "t", one(Codec::Zstd)).await;
             assert_eq!(told.error_code, code, "version {version}");
         }
 
-        // The end of the epoch that is, and of epochs that never were.
+        // Query the end offset of the current epoch and of epochs that never existed.
         let mut ends = Vec::new();
         for epoch in [0, 1, 7, -1] {
             let part = OffsetForLeaderPartition::default().with_leader_epoch(epoch);
@@ -199,7 +203,8 @@ fn what_is_not_there_is_answered_as_kafka_does() {
         }
         assert_eq!(ends, [(0, 0, 2), (0, -1, -1), (0, -1, -1), (0, -1, -1)]);
 
-        // Before version 10 nobody knows zstd: such a batch is not sent, and what comes before it is.
+        // Fetch versions before 10 do not support zstd. They get only the batches before the first
+        // zstd batch.
         let mut found = Vec::new();
         for (version, offset) in [(9, 0), (9, 1), (10, 1)] {
             let part = FetchPartition::default().with_fetch_offset(offset);
@@ -215,7 +220,8 @@ fn what_is_not_there_is_answered_as_kafka_does() {
         }
         assert_eq!(found, [(0, 2, true), (76, -1, false), (0, 2, true)]);
 
-        // A group's members come here, and find that JoinGroup is not spoken; a transaction ends at once.
+        // This broker coordinates groups. A request for a transaction coordinator fails
+        // immediately.
         let asked =
             |kind: i8| FindCoordinatorRequest::default().with_key(text("x")).with_key_type(kind);
         let told = channel.call(2, &asked(0)).await.unwrap();
@@ -227,14 +233,14 @@ fn what_is_not_there_is_answered_as_kafka_does() {
 }
 
 #[test]
-fn records_are_deleted_up_to_what_is_visible() {
+fn delete_records_is_limited_by_high_watermark() {
     with_broker("deletes", |channel| async move {
         create(&channel, "t", 1, 1).await;
         for _ in 0..3 {
             produce(&channel, "t", one(Codec::None)).await;
         }
         let mut told = Vec::new();
-        // The last stands for what is visible.
+        // -1 means the high watermark.
         for offset in [2, 1, 4, -2, -1] {
             let part = DeleteRecordsPartition::default().with_offset(offset);
             let topic = DeleteRecordsTopic::default().with_name(topic_name("t"));

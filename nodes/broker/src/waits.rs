@@ -1,11 +1,11 @@
-//! Who waits for a partition. A producer waits until its records are where it asked them to be, until this
-//! broker leads no more, or until its time is up; a fetcher waits until there is something to fetch.
+//! Requests that are waiting on a partition. A produce request waits until its `acks` level is met,
+//! this broker loses leadership, or it times out. A fetch waits until there are records to read.
 //!
-//! Where who waits is noted after the replicas can see the records (`register = after`), a replica's
-//! acknowledgement may come first. It is counted for nobody then, and none that comes later makes up for it,
-//! because a replica acknowledges a record once: whoever came too late waits until its time is up.
+//! With `register = after`, a waiter is registered only after followers can fetch its records, so
+//! an acknowledgement can arrive first. That acknowledgement is lost. A follower acknowledges each
+//! record only once, so the waiter times out.
 //!
-//! Left out: clocks. Whoever is answered knows when its time is up, and takes itself out.
+//! This module has no timers. Each request tracks its own deadline and removes its waiter.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use host::Mutex;
 
 use tokio::sync::Notify;
 
-/// What became of one partition's part of a produce request.
+/// The outcome of a produce request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It is where it was to be.
+    /// The requested `acks` level was met.
     Done,
-    /// This broker leads no more.
+    /// This broker lost leadership.
     Lost,
 }
 
-/// A produce request that waits, for one partition or several.
+/// A produce request that is waiting on one or more partitions.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     state: Mutex<State>,
@@ -37,13 +37,13 @@ struct State {
 }
 
 impl Pending {
-    /// A request with so many parts that wait.
+    /// Creates a request that waits on `parts` partitions.
     pub(crate) fn new(parts: usize) -> Arc<Pending> {
         let state = Mutex::new(State { fates: vec![None; parts], left: parts });
         Arc::new(Pending { state, changed: Notify::new() })
     }
 
-    /// A part waits no more.
+    /// Sets the outcome of one partition, unless it already has one.
     pub(crate) fn settle(&self, part: usize, fate: Fate) {
         let mut state = self.state.lock();
         if state.fates[part].is_none() {
@@ -56,17 +56,17 @@ impl Pending {
         }
     }
 
-    /// What became of a part; `None` if it still waits.
+    /// The outcome of one partition, or `None` if it is still waiting.
     pub(crate) fn fate(&self, part: usize) -> Option<Fate> {
         self.state.lock().fates[part]
     }
 
-    /// Whether no part waits any more.
+    /// Whether every partition has an outcome.
     pub(crate) fn is_settled(&self) -> bool {
         self.state.lock().left == 0
     }
 
-    /// Completes once no part waits any more.
+    /// Completes once every partition has an outcome.
     pub(crate) async fn settled(&self) {
         while !self.is_settled() {
             self.changed.notified().await;
@@ -74,18 +74,19 @@ impl Pending {
     }
 }
 
-/// What a producer waits for.
+/// The condition that a produce request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Until {
-    /// This broker's disk has it.
+    /// The records are durable on this broker.
     Durable,
-    /// Other replicas have it as well.
+    /// The records are also replicated to the followers.
     Replicated,
-    /// The same, and so many others have said so since it was noted.
+    /// The records are replicated, and `needed` followers have acknowledged them since the waiter
+    /// was registered.
     Heard {
-        /// How many.
+        /// The number of acknowledgements required.
         needed: u32,
-        /// Whether only those count that are in sync.
+        /// Whether only acknowledgements from the ISR count.
         in_sync: bool,
     },
 }
@@ -95,7 +96,7 @@ struct Waiter {
     until: Until,
     pending: Arc<Pending>,
     part: usize,
-    /// Replicas that have acknowledged since it was noted.
+    /// The number of followers that have acknowledged since the waiter was registered.
     heard: u32,
 }
 
@@ -107,21 +108,21 @@ struct Watcher {
     signal: Arc<Notify>,
 }
 
-/// Names a waiter of a partition: the end that it waits for, and a number.
+/// Identifies a waiter within a partition: the end offset that it waits for, and a sequence number.
 pub(crate) type Name = (i64, u64);
 
-/// Who waits for one partition.
+/// The produce and fetch requests that are waiting on one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
     next: u64,
     waiters: BTreeMap<Name, Waiter>,
-    /// Records that replicas can see while who waits for them is not noted yet.
+    /// Waiters that are not registered yet, although followers can already fetch their records.
     unnoted: BTreeMap<Name, ()>,
     watchers: Vec<Watcher>,
 }
 
 impl Waits {
-    /// Notes who waits until what lies before `end` is where it is to be.
+    /// Registers a waiter for the records before offset `end`.
     pub(crate) fn note(
         &mut self,
         end: i64,
@@ -140,14 +141,15 @@ impl Waits {
         self.waiters.insert(name, Waiter { until, pending, part, heard });
     }
 
-    /// Records that end there are visible to replicas; who waits for them is noted later.
+    /// Reserves a key for records that end at `end` and that followers can already fetch. The
+    /// waiter is registered later.
     pub(crate) fn expose(&mut self, end: i64) -> Name {
         self.next += 1;
         self.unnoted.insert((end, self.next), ());
         (end, self.next)
     }
 
-    /// Notes who waits for them now, unless it has given up.
+    /// Registers the waiter for a reserved key, unless it was cancelled.
     pub(crate) fn note_exposed(
         &mut self,
         name: Name,
@@ -160,12 +162,12 @@ impl Waits {
         }
     }
 
-    /// Who waits gives up. Whether it was noted, or still would be.
+    /// Cancels a waiter. Returns whether it was registered or reserved.
     pub(crate) fn give_up(&mut self, name: Name) -> bool {
         self.unnoted.remove(&name).is_some() | self.waiters.remove(&name).is_some()
     }
 
-    /// Everything before these ends is where who waits wants it.
+    /// Completes the waiters whose condition is met by the `durable` and `replicated` offsets.
     pub(crate) fn reached(&mut self, durable: i64, replicated: i64) {
         let furthest = durable.max(replicated);
         if self.waiters.first_key_value().is_none_or(|(name, _)| name.0 > furthest) {
@@ -186,9 +188,9 @@ impl Waits {
         }
     }
 
-    /// A replica, in sync or not, acknowledged what lies in `from..to`; who is noted too late hears
-    /// nothing of it, and who is answered by it hears with `reached`. Whether there were records that
-    /// nobody was noted for.
+    /// Counts a follower's acknowledgement of offsets `from..to`. Waiters that register later miss
+    /// it, and satisfied waiters are completed by `complete_up_to`. Returns whether the range
+    /// included a waiter that was not registered yet.
     pub(crate) fn acknowledged(&mut self, from: i64, to: i64, is_in_sync: bool) -> bool {
         if to <= from {
             return false;
@@ -200,7 +202,7 @@ impl Waits {
         self.unnoted.range((from + 1, 0)..=(to, u64::MAX)).next().is_some()
     }
 
-    /// This broker leads no more: nobody will be answered by it.
+    /// Fails all waiters because this broker lost leadership.
     pub(crate) fn lost(&mut self) {
         self.unnoted.clear();
         for waiter in std::mem::take(&mut self.waiters).into_values() {
@@ -208,18 +210,19 @@ impl Waits {
         }
     }
 
-    /// `signal` is notified once the log (for a follower) or what is visible (for a consumer) reaches
-    /// beyond that offset, or once this broker's role changes.
+    /// Notifies `signal` once the log end offset (for a follower) or the high watermark (for a
+    /// consumer) passes `beyond`, or this broker's role changes.
     pub(crate) fn watch(&mut self, beyond: i64, follower: bool, signal: &Arc<Notify>, token: u64) {
         self.watchers.push(Watcher { beyond, follower, token, signal: signal.clone() });
     }
 
-    /// Who had that token no longer watches.
+    /// Removes the watcher registered with `token`.
     pub(crate) fn unwatch(&mut self, token: u64) {
         self.watchers.retain(|w| w.token != token);
     }
 
-    /// The log ends there, and so much is visible.
+    /// Wakes the watchers that can now read, given the log end offset `end` and the high watermark
+    /// `visible`.
     pub(crate) fn moved(&mut self, end: i64, visible: i64) {
         if self.watchers.is_empty() {
             return;
@@ -233,7 +236,7 @@ impl Waits {
         });
     }
 
-    /// Everybody looks again.
+    /// Wakes all watchers after a role change.
     pub(crate) fn turned(&mut self) {
         self.watchers.drain(..).for_each(|watcher| watcher.signal.notify_one());
     }
@@ -248,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn each_waits_for_what_it_asked() {
+    fn each_waiter_completes_on_its_own_condition() {
         let mut waits = Waits::default();
         let pending: Vec<_> = (0..3).map(|_| Pending::new(1)).collect();
         waits.note(10, Until::Durable, &pending[0], 0);
@@ -263,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gave_up_is_told_nothing_more() {
+    fn cancelled_waiter_gets_no_outcome() {
         let mut waits = Waits::default();
         let pending = Pending::new(1);
         let name = waits.note(10, Until::Replicated, &pending, 0);
@@ -273,35 +276,43 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_that_comes_before_the_note_is_lost() {
+    fn ack_before_registration_is_lost() {
         let mut waits = Waits::default();
         let early = Pending::new(1);
         let late = Pending::new(1);
         let exposed = waits.expose(10);
         let until = Until::Heard { needed: 2, in_sync: true };
-        assert!(waits.acknowledged(0, 10, true), "nobody was noted");
+        assert!(waits.acknowledged(0, 10, true), "the waiter was not registered yet");
         waits.note_exposed(exposed, until, &late, 0);
         let exposed = waits.expose(20);
         waits.note_exposed(exposed, until, &early, 0);
         assert!(!waits.acknowledged(0, 20, true));
-        assert!(!waits.acknowledged(0, 20, false), "one that is not in sync does not count");
+        assert!(!waits.acknowledged(0, 20, false), "an ack from outside the ISR does not count");
         assert_eq!(early.fate(0), None);
         assert!(!waits.acknowledged(10, 20, true));
         waits.reached(99, 19);
-        assert_eq!(early.fate(0), None, "one has joined that has not got it");
+        assert_eq!(
+            early.fate(0),
+            None,
+            "a replica that joined the ISR does not have the records yet"
+        );
         waits.reached(99, 99);
         assert_eq!(fates(&[early, late]), [Some(Fate::Done), None]);
     }
 
     #[test]
-    fn fetchers_are_woken_by_what_they_may_read() {
+    fn fetchers_wake_only_for_readable_records() {
         let mut waits = Waits::default();
         let follower = Arc::new(Notify::new());
         let consumer = Arc::new(Notify::new());
         waits.watch(10, true, &follower, 1);
         waits.watch(10, false, &consumer, 2);
         waits.moved(11, 10);
-        assert_eq!(waits.watchers.len(), 1, "the follower sees what is not visible yet");
+        assert_eq!(
+            waits.watchers.len(),
+            1,
+            "the follower wakes for records past the high watermark"
+        );
         waits.unwatch(2);
         waits.moved(20, 20);
         assert!(waits.watchers.is_empty());

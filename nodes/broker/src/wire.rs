@@ -1,10 +1,11 @@
-//! Kafka's messages on the wire: from a frame to a request and from an answer to a frame, and the other way
-//! round for who asks. A frame is one message without the length in front, which is the connection's.
+//! Encoding and decoding of Kafka requests and responses, for both servers and clients. A frame is
+//! one message without its length prefix, which the connection handles.
 //!
-//! `kafka-protocol` has the types and their encoding. Its decoder allocates what a count says, so a bounded
-//! reader of our own (`reader`) walks every message first, by the schema of its api and version (`api::schema`);
-//! what it refuses is never decoded. The two messages that carry records are written and read by hand
-//! (`carry`), so that records are shared and not copied. Left out: what requests do.
+//! The `kafka-protocol` crate provides the types and their encoding. Its decoder trusts element
+//! counts when it allocates, so a bounded reader (`reader`) first validates every message against
+//! the schema of its API and version (`api::schema`). A message that fails validation is never
+//! decoded. The two messages that carry records have custom codecs (`zero_copy`) that avoid copying
+//! the records. Request handling is in `serve`.
 
 mod carry;
 mod reader;
@@ -40,56 +41,57 @@ use crate::api::{self, Api};
 use crate::batch::Limits;
 use reader::{Reader, Why};
 
-/// A text as messages have it.
+/// Converts a string to the protocol's string type.
 pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_string())
 }
 
-/// A topic's name.
+/// Converts a string to a `TopicName`.
 pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-/// A request that was walked and decoded.
+/// A validated and decoded request.
 #[derive(Debug)]
 pub(crate) struct Request {
-    /// What is asked.
+    /// The API key.
     pub(crate) api: ApiKey,
-    /// In which version of it; one that is served.
+    /// The API version, which is one that the broker supports.
     pub(crate) version: i16,
-    /// The number that the answer carries.
+    /// The correlation id, which the response echoes.
     pub(crate) correlation: i32,
-    /// The question.
+    /// The request body.
     pub(crate) body: RequestKind,
-    /// What who asks calls itself, where that matters: when it joins a group.
+    /// The client id. It is kept only for JoinGroup, and is empty otherwise.
     pub(crate) client: String,
 }
 
-/// Why a frame is no request that is served.
+/// The reason that a frame is not a supported request.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Malformed {
-    /// It is no request: the connection is to be closed.
+    /// The frame is not a valid request. The connection must be closed.
     Frame(&'static str),
-    /// It is a request in a version that is not served; [`refusal`] may have an answer.
+    /// The request's version is unsupported. [`unsupported_version_response`] may have a response
+    /// for it.
     Unserved(Unserved),
 }
 
-/// A request in a version that is not served, of which nothing but the header was read.
+/// A request with an unsupported version. Only its header has been read.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Unserved {
-    /// What is asked.
+    /// The API key.
     pub(crate) api: ApiKey,
-    /// In which version.
+    /// The API version.
     pub(crate) version: i16,
-    /// The number that the answer carries.
+    /// The correlation id, which the response echoes.
     pub(crate) correlation: i32,
-    /// What follows these.
+    /// The bytes after the correlation id.
     rest: Chunks,
 }
 
 macro_rules! kinds {
     ($($key:ident $body:ident $class:literal $served:tt $advertised:tt $schema:ident;)+) => {
-        /// A question.
+        /// A request body.
         #[derive(Debug)]
         #[allow(missing_docs)]
         pub(crate) enum RequestKind {
@@ -106,16 +108,17 @@ macro_rules! kinds {
 }
 api::with_apis!(kinds);
 
-/// Reads a request. Nothing is decoded before it was walked to its end; records are shared with the frame.
+/// Parses a request. The whole request is validated before it is decoded. Records share the frame's
+/// memory.
 pub(crate) fn request(frame: impl Into<Chunks>, limits: &Limits) -> Result<Request, Malformed> {
     let frame = frame.into();
     if frame.len() > limits.request as u64 {
-        return Err(Malformed::Frame("a request is too long"));
+        return Err(Malformed::Frame("request exceeds the size limit"));
     }
     let mut reader = Reader::new(frame.parts());
     let (key, version, correlation) = head(&mut reader).map_err(Malformed::Frame)?;
     let Some(api) = api::find(key) else {
-        return Err(Malformed::Frame("a request of an unknown api"));
+        return Err(Malformed::Frame("request has an unknown API key"));
     };
     if !(api.served.0..=api.served.1).contains(&version) {
         let api = api.key;
@@ -128,17 +131,17 @@ pub(crate) fn request(frame: impl Into<Chunks>, limits: &Limits) -> Result<Reque
     if version >= api.request.flexible {
         reader.header_tags().map_err(Malformed::Frame)?;
     }
-    // What follows a request is no part of it, here as with Kafka: librdkafka 2.16 sends such bytes.
+    // Trailing bytes are ignored, as in Kafka. librdkafka 2.16 sends some.
     reader::walk(reader.clone(), api.request, version).map_err(Malformed::Frame)?;
     let body = match api.key {
         ApiKey::Produce => carry::produced(&frame, reader, version).ok().map(RequestKind::Produce),
         key => decode_request(key, &mut rest(&frame, &reader).to_bytes(), version),
     };
-    let body = body.ok_or(Malformed::Frame("a request does not decode"))?;
+    let body = body.ok_or(Malformed::Frame("failed to decode the request"))?;
     Ok(Request { api: api.key, version, correlation, body, client })
 }
 
-/// What of a frame was not read yet.
+/// Returns the unread part of `frame`.
 fn rest(frame: &Chunks, reader: &Reader<'_>) -> Chunks {
     let left = reader.left() as u64;
     frame.slice(frame.len() - left, left)
@@ -148,7 +151,7 @@ fn head(reader: &mut Reader<'_>) -> Result<(i16, i16, i32), Why> {
     Ok((reader.i16()?, reader.i16()?, reader.i32()?))
 }
 
-/// An answer as a frame. An error says that it holds what its version cannot say.
+/// Encodes a response as a frame. Fails if `version` cannot represent `body`.
 pub(crate) fn response<R: Encodable + HeaderVersion>(
     version: i16,
     correlation: i32,
@@ -172,27 +175,27 @@ fn unsayable(why: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, why.to_string())
 }
 
-/// What can be read from an answer that was walked.
+/// A response type that can be decoded from a validated frame.
 pub(crate) trait Answer: Sized {
-    /// Reads what `body` is about to, which is a part of the frame.
+    /// Decodes the response from `body`, a reader positioned within `frame`.
     fn read(frame: &Chunks, body: Reader<'_>, version: i16) -> Result<Self, Why>;
 }
 
 impl<R: Decodable> Answer for R {
     fn read(frame: &Chunks, body: Reader<'_>, version: i16) -> Result<R, Why> {
         let mut bytes = rest(frame, &body).to_bytes();
-        R::decode(&mut bytes, version).map_err(|_| "an answer does not decode")
+        R::decode(&mut bytes, version).map_err(|_| "failed to decode the response")
     }
 }
 
-/// A question that can be put on the wire.
+/// A request type that can be encoded.
 pub(crate) trait Ask {
-    /// The number of what is asked.
+    /// The API key.
     const KEY: i16;
-    /// What the answer is.
+    /// The response type.
     type Answer: Answer;
 
-    /// Appends the question in that version.
+    /// Appends the header `head` and the request, encoded in `version`, to `out`.
     fn write(&self, version: i16, out: &mut Chunks, head: BytesMut) -> io::Result<()>;
 }
 
@@ -208,14 +211,14 @@ impl<R: KafkaRequest> Ask for R {
     }
 }
 
-/// A question as a frame.
+/// Encodes a request as a frame.
 pub(crate) fn ask<A: Ask>(
     version: i16,
     correlation: i32,
     client: &str,
     body: &A,
 ) -> io::Result<Chunks> {
-    let api = api::find(A::KEY).ok_or_else(|| unsayable("an api that is not spoken here"))?;
+    let api = api::find(A::KEY).ok_or_else(|| unsayable("unsupported API key"))?;
     let length = i16::try_from(client.len()).map_err(unsayable)?;
     let mut head = BytesMut::with_capacity(64 + client.len());
     head.put_i16(api.key as i16);
@@ -231,25 +234,25 @@ pub(crate) fn ask<A: Ask>(
     Ok(out)
 }
 
-/// The number of the question that a frame answers.
+/// Returns the correlation id of a response frame.
 pub(crate) fn correlation(frame: &Chunks) -> Option<i32> {
     let number = (frame.len() >= 4).then(|| frame.slice(0, 4).to_bytes())?;
     number.first_chunk().copied().map(i32::from_be_bytes)
 }
 
-/// Reads an answer to a question of that version; walked before it is decoded.
+/// Validates and decodes the response to a request of the given version.
 pub(crate) fn answer<A: Ask>(version: i16, frame: impl Into<Chunks>) -> io::Result<A::Answer> {
     let broken = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
-    let api: &Api = api::find(A::KEY).ok_or_else(|| broken("an api that is not spoken here"))?;
+    let api: &Api = api::find(A::KEY).ok_or_else(|| broken("unsupported API key"))?;
     let frame = frame.into();
     let mut reader = Reader::new(frame.parts());
     reader.i32().map_err(broken)?;
-    // The answer to ApiVersions has the old header always.
+    // An ApiVersions response always uses the non-flexible header.
     if version >= api.response.flexible && api.key != ApiKey::ApiVersions {
         reader.header_tags().map_err(broken)?;
     }
     if reader::walk(reader.clone(), api.response, version).map_err(broken)? > 0 {
-        return Err(broken("bytes behind the end of an answer"));
+        return Err(broken("trailing bytes after the response"));
     }
     A::Answer::read(&frame, reader, version).map_err(broken)
 }

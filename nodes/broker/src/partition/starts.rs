@@ -1,21 +1,23 @@
-//! Where the logs of a partition begin. What was deleted may come back for as long as a replica has it that
-//! may lead, so whoever deletes records waits until no such log has them: Kafka's low watermark.
+//! Log start offsets of a partition's replicas. Deleted records can reappear while any replica that
+//! could become leader still has them. DeleteRecords therefore waits for the minimum log start
+//! offset, Kafka's low watermark.
 //!
-//! Those count that are in sync or that the controller holds for there; one that was away learns of it from
-//! its leader before it can be in sync. Left out: what time and size delete, which nobody waits for.
+//! A replica counts if it is in the ISR or is not fenced. A replica that was offline learns the log
+//! start offset from the leader before it can rejoin the ISR. Time- and size-based retention does
+//! not wait for the low watermark.
 
 use super::{Partition, Role};
 
 impl Partition {
-    /// A follower's log begins there. True if it did not before.
+    /// Records a follower's log start offset. Returns `true` if it changed.
     pub(crate) fn begins(&mut self, follower: i32, start: i64) -> bool {
         let Role::Leader(leading) = &mut self.role else { return false };
         let known = leading.followers.get_mut(&follower);
         known.is_some_and(|known| std::mem::replace(&mut known.start, start) != start)
     }
 
-    /// The first offset that any of the logs has, of which this broker's begins at `start`; `None` if it does
-    /// not lead.
+    /// Returns the minimum log start offset of the in-sync or unfenced replicas, or `None` if this
+    /// broker is not the leader. `start` is the local log start offset.
     pub(crate) fn low_watermark(&self, start: i64) -> Option<i64> {
         let Role::Leader(leading) = &self.role else { return None };
         let counts = |id: &i32| leading.isr.contains(id) || !leading.fenced.contains(id);
@@ -23,12 +25,13 @@ impl Partition {
         Some(others.map(|(_, follower)| follower.start).fold(start, i64::min))
     }
 
-    /// The log was cut.
+    /// Caps the high watermark after the log was truncated to `end`.
     pub(crate) fn cut(&mut self, end: i64) {
         self.watermark = self.watermark.min(end);
     }
 
-    /// This broker's log begins anew at `base`, before which everything was visible.
+    /// Sets the high watermark to `base` after the log was reset to that offset. All earlier
+    /// records were committed.
     pub(crate) fn emptied(&mut self, base: i64) {
         self.watermark = base;
     }
@@ -44,10 +47,10 @@ mod tests {
     use crate::place::Place;
 
     #[test]
-    fn what_is_deleted_is_gone_once_nobody_has_it_who_may_lead() {
+    fn low_watermark_covers_every_replica_that_could_lead() {
         let mut partition = Partition::new(Place::new("t", 0), rules(), 0);
         assert_eq!(partition.low_watermark(7), None);
-        // Broker 3 is not in sync, and the controller holds it for gone.
+        // Broker 3 is out of the ISR and fenced.
         let ends = Ends { end: 10, durable: 10 };
         partition.update((&said(1, 5, 7, &[1, 2]), &[3]), ends, Mono(0));
         assert_eq!(partition.low_watermark(7), Some(-1));
@@ -56,6 +59,6 @@ mod tests {
         assert!(partition.begins(2, 8) && partition.begins(3, 0));
         assert_eq!(partition.low_watermark(7), Some(7));
         partition.update((&said(1, 5, 7, &[1, 2]), &[]), ends, Mono(0));
-        assert_eq!(partition.low_watermark(7), Some(0), "it is there again");
+        assert_eq!(partition.low_watermark(7), Some(0), "broker 3 is no longer fenced");
     }
 }

@@ -1,17 +1,17 @@
-//! What a partition's state is told of its log, and what it says: facts to record and wishes to send, which
-//! do not know how they travel. Left out: what the metadata say, which comes as they have it
-//! (`PartitionState`).
+//! Inputs and outputs of the partition state machine: log end offsets, events to emit and ISR
+//! changes to propose. They are independent of the transport. Metadata is passed in unchanged, as
+//! `PartitionState`.
 
 use crate::event::BrokerEvent as Event;
 
-/// How far this broker's log is.
+/// The local log's end offset and durable end offset.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ends {
     pub(crate) end: i64,
     pub(crate) durable: i64,
 }
 
-/// Other in-sync replicas that the controller is to agree to.
+/// An ISR change for the controller to confirm.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ask {
     pub(crate) leader_epoch: i32,
@@ -19,15 +19,16 @@ pub(crate) struct Ask {
     pub(crate) isr: Vec<i32>,
 }
 
-/// What follows from what happened.
+/// The actions that the caller must perform after a state change.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
-    /// Facts to be recorded, in order.
+    /// Events to emit, in order.
     pub(crate) events: Vec<Event>,
-    /// To be asked of the controller.
+    /// An ISR change to send to the controller.
     pub(crate) ask: Option<Ask>,
-    /// A follower's end went from .. to, which is its acknowledgement; and whether it is in sync.
+    /// A follower's acknowledgement: its old end offset, its new end offset, and whether it is in
+    /// the ISR.
     pub(crate) acknowledged: Option<(i64, i64, bool)>,
-    /// This broker leads no more, or in another epoch.
+    /// Whether this broker's leader epoch ended, even if it also leads the next one.
     pub(crate) lost: bool,
 }

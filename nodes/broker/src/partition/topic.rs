@@ -1,23 +1,23 @@
-//! What a partition learns of its topic: how many replicas its settings ask for, and that it is deleted.
-//! Both may come while it leads, and count from then on.
-//! Left out: settings that the log goes by.
+//! Topic changes that affect a partition: a new `min.insync.replicas`, and deletion. Both can
+//! arrive while this broker is the leader, and take effect immediately. The log handles its own
+//! settings.
 
 use super::{Effects, Partition, Role};
 
 impl Partition {
-    /// So many in-sync replicas acks=all needs.
+    /// The minimum ISR size for acks=all, capped at the replica count.
     pub(super) fn min_isr(&self) -> usize {
         self.min_isr.min(self.replicas)
     }
 
-    /// So many it needs from now on, if there are so many.
+    /// Sets the minimum ISR size for acks=all.
     pub(crate) fn need(&mut self, min_isr: usize) {
         self.min_isr = min_isr;
     }
 
-    /// The topic is deleted.
+    /// Marks the topic as deleted.
     pub(crate) fn remove(&mut self) -> Effects {
-        // Who waits for records looks again in any case.
+        // Wake waiting fetches even if this broker was not the leader.
         let effects = Effects { lost: true, ..self.retire() };
         self.role = Role::Gone;
         effects

@@ -1,8 +1,8 @@
-//! Requests about how far consumer groups have come: commits, what was committed, and forgetting it. A commit
-//! names partitions that there are; each is answered for itself.
+//! Handlers for committed offsets: OffsetCommit, OffsetFetch and OffsetDelete. A commit must name
+//! existing partitions, and each partition gets its own error code.
 //!
-//! Left out: how long a client wants its commits kept, which it could say before Kafka 2.1: all groups are
-//! kept alike; whether transactions are open (`require_stable`), for there are none.
+//! Not supported: the per-commit retention time that clients could set before Kafka 2.1 (all groups
+//! have the same retention), and `require_stable` (there are no transactions).
 
 use kafka_protocol::ResponseError as Kafka;
 use kafka_protocol::messages::offset_commit_response::{
@@ -28,10 +28,10 @@ use crate::groups::ledger::{Kept, Reached};
 use crate::server::Broker;
 use crate::wire::{text, topic_name};
 
-/// What a client may write beside an offset, in bytes: Kafka's `offset.metadata.max.bytes`.
+/// The maximum size of a commit's metadata string, in bytes (Kafka's `offset.metadata.max.bytes`).
 const MAX_NOTE: usize = 4096;
 
-/// OffsetCommit.
+/// Handles OffsetCommit.
 pub(super) async fn commit(broker: &Broker, asked: OffsetCommitRequest) -> OffsetCommitResponse {
     let image = broker.control.metadata().whole();
     let mut offsets = Vec::new();
@@ -90,7 +90,7 @@ fn partition(index: i32, reached: Option<&Reached>, error: i16) -> OffsetFetchRe
         .with_error_code(error)
 }
 
-/// All that a group has committed, by topic.
+/// Returns all of a group's committed offsets, by topic.
 fn all(kept: &Kept) -> Vec<OffsetFetchResponseTopic> {
     let mut topics: Vec<OffsetFetchResponseTopic> = Vec::new();
     for ((topic, index), reached) in &kept.offsets {
@@ -106,7 +106,7 @@ fn all(kept: &Kept) -> Vec<OffsetFetchResponseTopic> {
     topics
 }
 
-/// OffsetFetch.
+/// Handles OffsetFetch.
 pub(super) async fn reached(
     broker: &Broker,
     asked: OffsetFetchRequest,
@@ -139,7 +139,7 @@ pub(super) async fn reached(
     OffsetFetchResponse::default().with_topics(topics).with_error_code(error)
 }
 
-/// OffsetDelete. What members read is not forgotten.
+/// Handles OffsetDelete. Offsets of topics that the group subscribes to are not deleted.
 pub(super) async fn forget(broker: &Broker, asked: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let out = OffsetDeleteResponse::default();
     let group = label(&asked.group_id);

@@ -1,9 +1,10 @@
-//! Fetch, for consumers, who see what lies before the high watermark, and for followers, who see the
-//! whole log and acknowledge by where they ask. Who finds nothing waits until there is enough or the time
-//! that it allows is up; what is wrong with a partition is said at once, but for a watermark that a new
-//! leader cannot show yet, which a consumer waits for as for records.
+//! The Fetch handler. Consumers read up to the high watermark. Followers read the whole log, and
+//! their fetch offset acknowledges all earlier records. A fetch waits until `min_bytes` are
+//! available or `max_wait_ms` has passed. Partition errors are returned immediately, except that a
+//! consumer waits while a new leader cannot expose its high watermark yet.
 //!
-//! Left out: sessions (every request names all its partitions), fetching from followers.
+//! Not supported: fetch sessions (every request lists all its partitions) and fetching from
+//! followers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,30 +25,30 @@ use crate::replica::{Found, Replica};
 use crate::server::Broker;
 use crate::wire::{Fetched, FetchedPartition, FetchedTopic};
 
-/// The longest that a request may have its broker wait for records.
+/// The upper limit on a request's `max_wait_ms`.
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// The version since which batches may come compressed by zstd (KIP-110).
+/// The first Fetch version that supports zstd-compressed batches (KIP-110).
 const ZSTD_SINCE: i16 = 10;
 
-/// One partition that is asked for.
+/// One partition of a fetch request.
 struct Wanted {
     replica: Result<Arc<Replica>, Kafka>,
     of: FetchPartition,
 }
 
-/// A request under way.
+/// A fetch request in progress.
 struct Fetch<'a> {
     broker: &'a Broker,
-    /// The follower that asks, if it is one.
+    /// The follower's broker id, or `None` for a consumer.
     by: Option<i32>,
-    /// Whether who asks knows zstd.
+    /// Whether the request's version supports zstd.
     knows_zstd: bool,
     most: u64,
     topics: Vec<(StrBytes, Vec<Wanted>)>,
 }
 
-/// Whoever ceases to wait, for whatever reason, no longer watches.
+/// Removes a fetch's watchers when dropped, however the wait ends.
 struct Watch<'a> {
     topics: &'a [(StrBytes, Vec<Wanted>)],
     token: u64,
@@ -63,7 +64,7 @@ impl Drop for Watch<'_> {
     }
 }
 
-/// Answers a fetch.
+/// Handles Fetch.
 pub(super) async fn fetch(
     broker: &Arc<Broker>,
     (version, correlation): (i16, i32),
@@ -83,7 +84,7 @@ pub(super) async fn fetch(
         Ok(Some((class, none.response(version, correlation)?)))
     };
     if twice {
-        // Its waiters would be looked at once for each.
+        // A duplicate partition would have its waiters checked once per occurrence.
         return refuse(Kafka::InvalidRequest);
     }
     if request.session_id != 0 {
@@ -121,8 +122,9 @@ impl Fetch<'_> {
         replica.find(self.by, epoch, of.fetch_offset, last)
     }
 
-    /// A follower that asks for what comes next has what comes before, if its log agrees. `false` if it is
-    /// registered otherwise: what it had before it booted anew says nothing of what it has.
+    /// Treats a follower's fetch offsets as acknowledgements, for each partition where its log
+    /// matches. Returns `false` if its broker epoch is stale, because offsets from before a restart
+    /// may no longer be valid.
     fn acknowledge(&self, follower: (i32, i64)) -> bool {
         self.wanted().all(|Wanted { replica, of }| {
             let Ok(replica) = replica else { return true };
@@ -130,12 +132,12 @@ impl Fetch<'_> {
             let epoch = of.current_leader_epoch;
             let ends = (of.log_start_offset.max(0), of.fetch_offset);
             let heard = || replica.fetched(follower, epoch, ends);
-            // Another error would be found again below.
+            // Any other error is detected again when the partition is read.
             !agrees || heard() != Err(Kafka::StaleBrokerEpoch)
         })
     }
 
-    /// Whether something is to be said at once, and whether there is anything to be read.
+    /// Returns whether the fetch must respond immediately, and whether any records are available.
     fn look(&self) -> (bool, bool) {
         let mut urgent = false;
         let mut any = false;
@@ -150,7 +152,7 @@ impl Fetch<'_> {
         (urgent, any)
     }
 
-    /// Waits until there is enough.
+    /// Waits until `min_bytes` are available or the wait expires, and reads the records.
     async fn wait(&self, wait: Duration, enough: u64, signal: &Arc<Notify>) -> Fetched {
         let clock = self.broker.host.clock();
         let until = clock.now() + wait;
@@ -167,7 +169,8 @@ impl Fetch<'_> {
             let watch = Watch { topics: &self.topics, token };
             for Wanted { replica, of } in self.wanted() {
                 let Ok(replica) = replica else { continue };
-                // What is there and was not enough is not to wake anybody again.
+                // Records that are already available but below `min_bytes` must not wake the fetch
+                // again.
                 let seen = match self.find(replica, of) {
                     Found::Records { before, .. } => before.max(of.fetch_offset),
                     _ => of.fetch_offset,
@@ -179,7 +182,8 @@ impl Fetch<'_> {
         }
     }
 
-    /// What there is, as far as it fits; and whether more was there. To wait would not bring that.
+    /// Reads the available records up to the size limits. Also returns whether records were left
+    /// out, in which case waiting longer would not help.
     async fn read(&self) -> (Fetched, bool) {
         let mut left = self.most;
         let mut first = true;
@@ -199,7 +203,8 @@ impl Fetch<'_> {
         (Fetched { error: 0, topics }, more)
     }
 
-    /// Says what is wrong with a partition, and to a follower that has too little where it may begin.
+    /// Sets a partition's error code. A follower whose offset is out of range also gets the offset
+    /// to restart from.
     fn refuse(&self, out: FetchedPartition, replica: &Replica, error: Kafka) -> FetchedPartition {
         let follower = error == Kafka::OffsetOutOfRange && self.by.is_some();
         let start = if follower { replica.log.base() } else { out.start };
@@ -244,7 +249,8 @@ impl Fetch<'_> {
                 let (Some(head), Some(tail)) = (batches.first(), batches.last()) else {
                     return (out, false);
                 };
-                // The first partition with records brings a batch of any length, so that everybody gets on.
+                // The first partition with records returns a batch of any size, so that the client
+                // always makes progress.
                 if !first && head.len() > left {
                     return (out, true);
                 }
@@ -261,7 +267,7 @@ impl Fetch<'_> {
                     out.records.extend(&batch.chunks());
                 }
             }
-            // It was deleted meanwhile.
+            // The records were deleted during the read.
             Err(_) if of.fetch_offset < replica.log.base() => {
                 return (self.refuse(out, replica, Kafka::OffsetOutOfRange), false);
             }

@@ -1,7 +1,8 @@
-//! Requests about consumer groups, between Kafka's messages and what `groups` understands. Any broker is
-//! asked who coordinates; everything else is the coordinator's, and others say that they are not it.
+//! Handlers for consumer group requests. They translate between Kafka messages and the types of
+//! `groups`. Any broker serves FindCoordinator. Only the coordinator serves the other requests, and
+//! other brokers return `NOT_COORDINATOR`.
 //!
-//! Left out: throttling; what a member's metadata and its part mean, which are its own.
+//! Not supported: throttling. Member metadata and assignments are opaque to the broker.
 
 use std::sync::Arc;
 
@@ -27,13 +28,14 @@ use crate::groups::group::{Told, Who};
 use crate::server::Broker;
 use crate::wire::text;
 
-/// The kind of coordinator that a group has; a transaction has another.
+/// The FindCoordinator key type for consumer groups. Transactions use a different one.
 const GROUP: i8 = 0;
-/// What no operations are told as, where nobody asks who may do what.
+/// The value of `authorized_operations` when no authorisation information is reported.
 const UNKNOWN_OPERATIONS: i32 = i32::MIN;
-/// The version since which a member is given its id before it joins (KIP-394).
+/// The first JoinGroup version in which a member must obtain its id before joining (KIP-394).
 const ASKS_FIRST_SINCE: i16 = 4;
-/// What a member may say of itself, in bytes, so that a whole group fits into an entry of the log.
+/// The maximum size of a member's protocol names and metadata, in bytes, so that a whole group fits
+/// in one log entry.
 const MAX_SAID: usize = 1 << 20;
 
 pub(super) fn label(text: &StrBytes) -> Label {
@@ -52,7 +54,7 @@ fn code(outcome: Result<(), Kafka>) -> i16 {
     outcome.err().map_or(0, |error| error.code())
 }
 
-/// FindCoordinator. Who wants a transaction ends with this answer.
+/// Handles FindCoordinator. Requests for a transaction coordinator get a fatal error.
 pub(super) fn coordinator(
     broker: &Broker,
     asked: &FindCoordinatorRequest,
@@ -61,7 +63,7 @@ pub(super) fn coordinator(
     let out = FindCoordinatorResponse::default().with_node_id((-1).into()).with_port(-1);
     let why = |text| (version > 0).then(|| StrBytes::from_static_str(text));
     if asked.key_type != GROUP {
-        // librdkafka asks again after all codes that say more.
+        // librdkafka would retry after any of the more descriptive error codes.
         return out
             .with_error_code(Kafka::TransactionalIdAuthorizationFailed.code())
             .with_error_message(why("this broker has no transactions"));
@@ -78,7 +80,7 @@ pub(super) fn coordinator(
     }
 }
 
-/// JoinGroup.
+/// Handles JoinGroup.
 pub(super) async fn join(
     broker: &Broker,
     caller: &Caller,
@@ -89,7 +91,7 @@ pub(super) async fn join(
     let ms = |ms: i32| u32::try_from(ms).unwrap_or(0);
     let session = std::time::Duration::from_millis(u64::from(ms(asked.session_timeout_ms)));
     let size: usize = asked.protocols.iter().map(|p| p.name.len() + p.metadata.len()).sum();
-    // Before version 1 the two were one.
+    // Before version 1, the session timeout is also the rebalance timeout.
     let rebalance = if version > 0 { asked.rebalance_timeout_ms } else { asked.session_timeout_ms };
     let protocols = asked.protocols.iter().map(|p| (label(&p.name), p.metadata.clone()));
     let seat = Seat {
@@ -120,7 +122,7 @@ pub(super) async fn join(
     match told {
         Told::Joined(joined) => {
             let members = joined.members.into_iter().map(|(id, instance, metadata)| {
-                // Before version 5 there is no place for a name of its own.
+                // Before version 5, the response has no `group_instance_id`.
                 let instance = instance.as_ref().filter(|_| version >= 5).map(said);
                 JoinGroupResponseMember::default()
                     .with_member_id(said(&id))
@@ -141,7 +143,7 @@ pub(super) async fn join(
     }
 }
 
-/// SyncGroup.
+/// Handles SyncGroup.
 pub(super) async fn sync(broker: &Broker, asked: SyncGroupRequest) -> SyncGroupResponse {
     let who = who(&asked.member_id, &asked.group_instance_id);
     let parts = asked.assignments.iter().map(|one| (label(&one.member_id), one.assignment.clone()));
@@ -155,14 +157,14 @@ pub(super) async fn sync(broker: &Broker, asked: SyncGroupRequest) -> SyncGroupR
     }
 }
 
-/// Heartbeat.
+/// Handles Heartbeat.
 pub(super) async fn heartbeat(broker: &Broker, asked: HeartbeatRequest) -> HeartbeatResponse {
     let who = who(&asked.member_id, &asked.group_instance_id);
     let heard = broker.groups.heartbeat(&label(&asked.group_id), &who, asked.generation_id).await;
     HeartbeatResponse::default().with_error_code(code(heard))
 }
 
-/// LeaveGroup: one member, or, since version 3, several.
+/// Handles LeaveGroup for one member or, from version 3, several.
 pub(super) async fn leave(
     broker: &Broker,
     asked: LeaveGroupRequest,
@@ -189,7 +191,7 @@ pub(super) async fn leave(
     out.with_members(members)
 }
 
-/// DescribeGroups.
+/// Handles DescribeGroups.
 pub(super) async fn describe(
     broker: &Broker,
     asked: DescribeGroupsRequest,
@@ -208,7 +210,7 @@ async fn describe_one(broker: &Broker, id: GroupId, version: i16) -> DescribedGr
     let out = out.with_group_id(id);
     match described {
         Err(why) => out.with_error_code(why.code()),
-        // That is how Kafka says that there is none.
+        // Kafka reports an unknown group as `Dead`.
         Ok(None) => out.with_group_state(StrBytes::from_static_str("Dead")),
         Ok(Some(found)) => {
             let members = found.members.iter().map(|(seat, metadata)| {
@@ -229,7 +231,7 @@ async fn describe_one(broker: &Broker, id: GroupId, version: i16) -> DescribedGr
     }
 }
 
-/// ListGroups: those that this broker coordinates, if any.
+/// Handles ListGroups. Lists only the groups that this broker coordinates.
 pub(super) async fn list(
     broker: &Broker,
     asked: ListGroupsRequest,
@@ -238,7 +240,7 @@ pub(super) async fn list(
     let out = ListGroupsResponse::default();
     let all = match broker.groups.list().await {
         Ok(all) => all,
-        // Whoever wants all groups asks all brokers.
+        // Not an error: clients send ListGroups to every broker.
         Err(Kafka::NotCoordinator) => return out,
         Err(why) => return out.with_error_code(why.code()),
     };
@@ -258,7 +260,7 @@ pub(super) async fn list(
     out.with_groups(groups.collect())
 }
 
-/// DeleteGroups.
+/// Handles DeleteGroups.
 pub(super) async fn delete(
     broker: &Arc<Broker>,
     asked: DeleteGroupsRequest,

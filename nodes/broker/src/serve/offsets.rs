@@ -1,8 +1,9 @@
-//! ListOffsets and OffsetForLeaderEpoch: where a log begins, how far it is visible, which offset a time
-//! has, and where an epoch of its leaders ends. A new leader that cannot show its watermark yet says so. A
-//! partition that a request names again is refused, for to look for a time takes reading.
+//! Handlers for ListOffsets and OffsetForLeaderEpoch. They return the log start offset, the high
+//! watermark, the offset for a timestamp, or the end offset of a leader epoch. A new leader that
+//! cannot expose its high watermark yet returns an error. A partition that is repeated in a request
+//! is rejected, because timestamp lookups read the log.
 //!
-//! Left out: the offset of the latest time stamp, isolation levels (there are no transactions).
+//! Not supported: the max-timestamp query, and isolation levels (there are no transactions).
 
 use std::collections::BTreeSet;
 
@@ -21,12 +22,12 @@ use super::{OPENING, find, find_leader};
 use crate::replica::Replica;
 use crate::server::Broker;
 
-/// The time that stands for the end of what is visible.
+/// The special timestamp that requests the high watermark.
 const LATEST: i64 = -1;
-/// The time that stands for the first offset.
+/// The special timestamp that requests the log start offset.
 const EARLIEST: i64 = -2;
 
-/// ListOffsets.
+/// Handles ListOffsets.
 pub(super) async fn list(
     broker: &Broker,
     request: ListOffsetsRequest,
@@ -54,11 +55,11 @@ pub(super) async fn list(
             };
             partitions.push(match found {
                 Ok((time, offset, epoch)) => {
-                    // Before version 4 an answer has no place for an epoch.
+                    // Before version 4, the response has no leader epoch.
                     let epoch = if version >= 4 { epoch } else { -1 };
                     out.with_timestamp(time).with_offset(offset).with_leader_epoch(epoch)
                 }
-                // Before version 5 nobody knows of a watermark that cannot be shown yet.
+                // `OFFSET_NOT_AVAILABLE` does not exist before version 5.
                 Err(Kafka::OffsetNotAvailable) if version < 5 => {
                     out.with_error_code(Kafka::LeaderNotAvailable.code())
                 }
@@ -71,7 +72,7 @@ pub(super) async fn list(
     ListOffsetsResponse::default().with_topics(topics)
 }
 
-/// Time, offset, and the epoch of the record there.
+/// Returns the timestamp, offset and leader epoch for one partition's query.
 async fn offset(
     replica: &Replica,
     asked: &ListOffsetsPartition,
@@ -105,7 +106,7 @@ async fn offset(
     }
 }
 
-/// OffsetForLeaderEpoch.
+/// Handles OffsetForLeaderEpoch.
 pub(super) fn epoch_ends(
     broker: &Broker,
     request: OffsetForLeaderEpochRequest,
@@ -123,7 +124,7 @@ pub(super) fn epoch_ends(
                 })?;
                 Ok(match asked.leader_epoch {
                     epoch if epoch == now => (now, replica.log.end()),
-                    // Nobody has led in it yet.
+                    // The epoch is undefined or has not started yet.
                     epoch if epoch < 0 || epoch > now => (-1, -1),
                     epoch => replica.log.end_of_epoch(epoch),
                 })

@@ -1,10 +1,10 @@
-//! Produce. Each partition's batch is checked and put into the log when the request is read; who asked for
-//! acks=1 then waits for this broker's disk, who asked for acks=all for the in-sync replicas, as long as the
-//! request allows. acks=0 has no answer, and an error ends the connection, as with Kafka: the client
-//! then looks anew who leads.
+//! The Produce handler. Each partition's batch is validated and appended when the request is read.
+//! acks=1 then waits for the local fsync, and acks=all waits for the ISR until the request's
+//! timeout. acks=0 has no response. As in Kafka, an error with acks=0 closes the connection, which
+//! makes the client refresh its metadata.
 //!
-//! Whether records are acknowledged is decided when the answer is made, not before: a broker that has ceased
-//! to lead meanwhile does not acknowledge. Left out: transactions.
+//! Whether to acknowledge is decided only when the response is built, so a broker that has lost
+//! leadership by then does not acknowledge. Not supported: transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,14 +25,14 @@ use crate::server::Broker;
 use crate::waits::{Fate, Name, Pending};
 use crate::wire;
 
-/// The class of the frames.
+/// The message class of produce responses.
 const PRODUCE: Class = Class("produce");
-/// The version since which batches may come compressed by zstd (KIP-110).
+/// The first Produce version that supports zstd-compressed batches (KIP-110).
 const ZSTD_SINCE: i16 = 7;
-/// The longest that a request may have its broker wait for replicas.
+/// The upper limit on how long a request waits for replicas.
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// A produce request whose records are in the log, or were refused.
+/// A produce request whose batches have been appended or rejected.
 pub(crate) struct Produce {
     version: i16,
     correlation: i32,
@@ -42,13 +42,13 @@ pub(crate) struct Produce {
     topics: Vec<(TopicName, Vec<Part>)>,
 }
 
-/// What became of one partition's batch.
+/// The append result for one partition.
 struct Part {
     partition: i32,
     outcome: Result<Waiting, No>,
 }
 
-/// Why a batch was refused, in words where there is more to say than the code does.
+/// The error code for a rejected batch, with a message if there is more detail.
 struct No {
     code: Kafka,
     text: Option<String>,
@@ -60,7 +60,7 @@ impl From<Kafka> for No {
     }
 }
 
-/// A batch that is in the log.
+/// An appended batch that is waiting to be acknowledged.
 struct Waiting {
     replica: Arc<Replica>,
     entered: Entered,
@@ -70,7 +70,7 @@ struct Waiting {
 }
 
 impl Drop for Waiting {
-    /// Whoever is dropped while it waits, because its connection broke, is not to be waited for.
+    /// Cancels the waiter if the request is dropped early because its connection broke.
     fn drop(&mut self) {
         if let (Some(name), None) = (self.name, self.pending.fate(self.part)) {
             self.replica.gone(name);
@@ -78,7 +78,7 @@ impl Drop for Waiting {
     }
 }
 
-/// Puts the records of a request into the log.
+/// Appends the records of a produce request.
 pub(super) async fn enter(
     broker: &Arc<Broker>,
     thread: &Thread,
@@ -91,7 +91,8 @@ pub(super) async fn enter(
         -1..=1 => Some(Kafka::TransactionalIdAuthorizationFailed),
         _ => Some(Kafka::InvalidRequiredAcks),
     };
-    // The time that a request allows is for replicas: this broker's own disk has the records in any case.
+    // The request's timeout applies only to replication. The local disk gets the records in any
+    // case.
     let span = match acks {
         -1 => Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)),
         _ => LONGEST,
@@ -135,8 +136,8 @@ pub(super) async fn enter(
     }
 }
 
-/// Puts one partition's batch into the log, and notes who waits for it. The request has batches of `whole`
-/// bytes, and waits until `opens` for a partition that is about to be led here.
+/// Appends one partition's batch and registers its waiter. `total_bytes` is the size of all batches
+/// in the request. Waits until `open_deadline` for a partition that this broker is about to lead.
 async fn one(
     broker: &Arc<Broker>,
     thread: &Thread,
@@ -190,7 +191,7 @@ fn refuse(broker: &Broker, place: &Place, code: Kafka, why: &'static str) {
 }
 
 impl Produce {
-    /// Waits until the request's fate is decided, or its time is up, and says so.
+    /// Waits until every partition is settled or the request times out, and builds the response.
     pub(super) async fn answer(mut self, broker: &Broker, thread: &Thread) -> Answer {
         let clock = broker.host.clock();
         if !self.pending.is_settled() {
@@ -227,9 +228,10 @@ impl Produce {
         match outcome {
             Ok((first, start)) => out.with_base_offset(first).with_log_start_offset(start),
             Err(No { code, text }) => {
-                // Before version 8 an answer has no place for words.
+                // Before version 8, the response has no error message.
                 let text = text.filter(|_| self.version >= 8).map(StrBytes::from_string);
-                // A producer that is not known begins anew if it learns what was deleted; else it asks again.
+                // An unknown producer resets its state if the log start offset shows that its
+                // records were deleted. Otherwise it retries.
                 let start = match code {
                     Kafka::UnknownProducerId => {
                         let replica = broker.replicas.get(topic, part.partition);
@@ -245,7 +247,8 @@ impl Produce {
         }
     }
 
-    /// The first offset of the records, and that of the log.
+    /// Acknowledges or rejects a batch. On success, returns its base offset and the log start
+    /// offset.
     async fn decide(
         &self,
         broker: &Broker,

@@ -1,7 +1,8 @@
-//! DeleteRecords: a partition begins at another offset from then on, up to the high watermark, for which -1
-//! stands. Answered once no replica that may lead has what was deleted, or the time that the request allows
-//! is up; what was deleted here stays so then, and the answer says where the logs that lag begin: Kafka's
-//! low watermark. What lies before the present beginning is deleted already.
+//! The DeleteRecords handler. It advances a partition's log start offset, at most to the high
+//! watermark (requested as -1). The response is sent once no replica that could become leader has
+//! the deleted records, or when the request times out. After a timeout the local deletion stays in
+//! effect, and the response has the minimum log start offset of the replicas (Kafka's low
+//! watermark). An offset below the current log start offset counts as already deleted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,20 +18,20 @@ use super::{OPENING, find_leader};
 use crate::replica::Replica;
 use crate::server::Broker;
 
-/// The offset that stands for the high watermark.
+/// The special offset that means the high watermark.
 const VISIBLE: i64 = -1;
 
-/// A partition that begins at an offset here, and soon elsewhere.
+/// A replica and its new log start offset, which its followers may not have applied yet.
 type Begun = Result<(Arc<Replica>, i64), Kafka>;
 
-/// DeleteRecords.
+/// Handles DeleteRecords.
 pub(super) async fn delete(
     broker: &Broker,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let now = broker.host.now();
     let until = now + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    // All of them first, so that the others hear of all at once.
+    // Delete from all partitions before waiting, so that followers learn of all deletions together.
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -56,7 +57,7 @@ pub(super) async fn delete(
     DeleteRecordsResponse::default().with_topics(told)
 }
 
-/// Deletes here what lies before that offset.
+/// Deletes the local records before `offset`.
 async fn begin(replica: Arc<Replica>, offset: i64) -> Begun {
     let visible = replica.see(|partition| partition.visible())?;
     let start = if offset == VISIBLE { visible } else { offset };
@@ -69,7 +70,7 @@ async fn begin(replica: Arc<Replica>, offset: i64) -> Begun {
     }
 }
 
-/// Waits for the others.
+/// Waits for the followers to apply the deletion, and returns the partition's result.
 async fn outcome(begun: Begun, until: Mono) -> DeleteRecordsPartitionResult {
     let low = match begun {
         Ok((replica, start)) => replica.low_watermark(start, until).await.map(|low| (low, start)),

@@ -1,6 +1,6 @@
-//! The two messages that carry records, Produce and the answer to Fetch, each on its way out and on its way
-//! in, as the ropes that they are: numbers in a buffer, records as the slices that the log or the producer
-//! has. Left out: fields that this broker never sets, which are written as "none".
+//! Zero-copy codecs for the two messages that carry records: the Produce request and the Fetch
+//! response. Messages are ropes, with scalar fields in a buffer and records as slices shared with
+//! the log or the producer. Fields that this broker never sets are written as absent.
 
 use std::io;
 
@@ -15,67 +15,68 @@ use kafka_protocol::protocol::StrBytes;
 use super::reader::{Reader, Why};
 use super::{Answer, Ask, response_head, unsayable};
 
-/// Records to be produced.
+/// A Produce request, as sent by a client.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Produced {
     /// 0, 1, or -1 for all.
     pub(crate) acks: i16,
-    /// How long the broker may wait for replicas, ms.
+    /// How long the broker may wait for replicas, in milliseconds.
     pub(crate) timeout_ms: i32,
-    /// What for which topic.
+    /// The records for each topic.
     pub(crate) topics: Vec<ProducedTopic>,
 }
 
 /// Records for a topic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProducedTopic {
-    /// Its name.
+    /// The topic name.
     pub(crate) name: StrBytes,
-    /// A batch for each of these partitions.
+    /// Pairs of partition index and batch.
     pub(crate) partitions: Vec<(i32, Bytes)>,
 }
 
-/// What was fetched.
+/// A Fetch response.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Fetched {
-    /// An error of the whole.
+    /// The top-level error code.
     pub(crate) error: i16,
-    /// Topic by topic.
+    /// The result for each topic.
     pub(crate) topics: Vec<FetchedTopic>,
 }
 
-/// What was fetched of a topic.
+/// One topic of a Fetch response.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct FetchedTopic {
-    /// Its name.
+    /// The topic name.
     pub(crate) name: StrBytes,
-    /// Partition by partition.
+    /// The result for each partition.
     pub(crate) partitions: Vec<FetchedPartition>,
 }
 
-/// What was fetched of a partition.
+/// One partition of a Fetch response.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct FetchedPartition {
-    /// Which.
+    /// The partition index.
     pub(crate) partition: i32,
-    /// What went wrong; 0 if nothing.
+    /// The error code, or 0 on success.
     pub(crate) error: i16,
-    /// The first offset that consumers cannot read; -1 if unknown.
+    /// The high watermark, or -1 if unknown.
     pub(crate) watermark: i64,
-    /// The first offset of the log; -1 if unknown.
+    /// The log start offset, or -1 if unknown.
     pub(crate) start: i64,
-    /// Where the follower's log parts from the leader's: the largest epoch that both may have, and its end.
+    /// Set if the follower's log diverges from the leader's: the latest epoch that both may share,
+    /// and its end offset.
     pub(crate) diverging: Option<(i32, i64)>,
-    /// Who leads, and in which epoch, for whom asked somebody else.
+    /// The current leader's id and epoch, for a client that fetched from another broker.
     pub(crate) leader: Option<(i32, i32)>,
-    /// Whole batches.
+    /// Complete record batches.
     pub(crate) records: Chunks,
 }
 
-/// A follower's question, whose answer is read as the rope that it is.
+/// A Fetch request whose response is decoded without copying the records.
 pub(crate) struct Fetching(pub(crate) FetchRequest);
 
-/// A rope in the making: a buffer for numbers, and what was written before it.
+/// Builds a rope from finished chunks and a buffer for scalar fields.
 struct Writer {
     done: Chunks,
     buffer: BytesMut,
@@ -115,7 +116,7 @@ impl Writer {
         Ok(())
     }
 
-    /// No tagged fields.
+    /// Writes an empty set of tagged fields.
     fn untagged(&mut self) {
         if self.flexible {
             self.buffer.put_u8(0);
@@ -134,7 +135,7 @@ impl Ask for Produced {
 
     fn write(&self, version: i16, out: &mut Chunks, head: BytesMut) -> io::Result<()> {
         let mut rope = Writer { done: Chunks::new(), buffer: head, flexible: version >= 9 };
-        // No transaction.
+        // Null transactional id.
         if rope.flexible {
             rope.buffer.put_u8(0);
         } else {
@@ -161,7 +162,7 @@ impl Ask for Produced {
 }
 
 impl Fetched {
-    /// The answer as a frame, in one of the versions 4 to 12.
+    /// Encodes the response as a frame. `version` must be 4 to 12.
     pub(crate) fn response(&self, version: i16, correlation: i32) -> io::Result<Chunks> {
         let flexible = version >= 12;
         let room = 64 + self.topics.iter().map(FetchedTopic::room).sum::<usize>();
@@ -171,7 +172,7 @@ impl Fetched {
         rope.buffer.put_i32(0);
         if version >= 7 {
             rope.buffer.put_i16(self.error);
-            // No session.
+            // No fetch session.
             rope.buffer.put_i32(0);
         }
         rope.length(self.topics.len())?;
@@ -187,14 +188,14 @@ impl Fetched {
         Ok(rope.end())
     }
 
-    /// Bytes of records.
+    /// The total size of the records, in bytes.
     pub(crate) fn records(&self) -> u64 {
         self.topics.iter().flat_map(|t| &t.partitions).map(|p| p.records.len()).sum()
     }
 }
 
 impl FetchedTopic {
-    /// What it takes at most, records apart.
+    /// An upper bound on the encoded size, excluding records.
     fn room(&self) -> usize {
         16 + self.name.len() + 96 * self.partitions.len()
     }
@@ -206,12 +207,12 @@ impl FetchedPartition {
         out.put_i32(self.partition);
         out.put_i16(self.error);
         out.put_i64(self.watermark);
-        // Without transactions all that is visible is stable.
+        // Without transactions, the last stable offset equals the high watermark.
         out.put_i64(self.watermark);
         if version >= 5 {
             out.put_i64(self.start);
         }
-        // No aborted transactions, no replica to prefer.
+        // No aborted transactions and no preferred read replica.
         rope.length(0)?;
         if version >= 11 {
             rope.buffer.put_i32(-1);
@@ -227,7 +228,7 @@ impl FetchedPartition {
 
     fn tags(&self, out: &mut BytesMut) {
         out.put_u8(u8::from(self.diverging.is_some()) + u8::from(self.leader.is_some()));
-        // Each of the two is a group: its fields, and no tagged ones.
+        // Each tagged field is a struct: its fields, then an empty set of tagged fields.
         if let Some((epoch, end)) = self.diverging {
             out.put_slice(&[0, 13]);
             out.put_i32(epoch);
@@ -271,7 +272,7 @@ impl Answer for Fetched {
     }
 }
 
-/// Reads a Produce.
+/// Decodes a Produce request without copying its records.
 pub(super) fn produced(
     frame: &Chunks,
     mut body: Reader<'_>,
@@ -296,12 +297,12 @@ pub(super) fn produced(
     Ok(asked.with_topic_data(topics))
 }
 
-/// Reads a string, or none.
+/// Reads a nullable string.
 fn text(body: &mut Reader<'_>) -> Result<Option<StrBytes>, Why> {
     Ok(body.text()?.map(|text| StrBytes::from_string(text.into_owned())))
 }
 
-/// Takes bytes as they lie in the frame, or none.
+/// Reads a nullable byte array as a slice of `frame`.
 fn blob(frame: &Chunks, body: &mut Reader<'_>) -> Result<Option<Chunks>, Why> {
     let Some(length) = body.length(true)? else { return Ok(None) };
     let taken = frame.slice(frame.len() - body.left() as u64, length as u64);
@@ -309,7 +310,7 @@ fn blob(frame: &Chunks, body: &mut Reader<'_>) -> Result<Option<Chunks>, Why> {
     Ok(Some(taken))
 }
 
-/// Reads a list; none at all counts as an empty one.
+/// Reads an array. A null array is treated as empty.
 fn list<'a, T>(
     body: &mut Reader<'a>,
     mut one: impl FnMut(&mut Reader<'a>) -> Result<T, Why>,
@@ -337,7 +338,7 @@ impl FetchedPartition {
                 0 => {
                     let epoch = body.i32()?;
                     let end = body.i64()?;
-                    // So says who has nothing to say.
+                    // A negative end offset means that the logs do not diverge.
                     out.diverging = (end >= 0).then_some((epoch, end));
                 }
                 1 => {

@@ -1,11 +1,11 @@
-//! The bounded reader: it walks a message by its schema before anything is decoded. Lengths are compared
-//! with the bytes that are left, counts with how many elements these can hold at least, strings must be
-//! UTF-8, tagged fields ascend and fill exactly what they say. It allocates nothing but a string that lies
-//! across two slices. Nesting is the schema's, so no message makes it deeper. What follows the end is told,
-//! and judged elsewhere.
+//! A bounded reader that validates a message against its schema before it is decoded. Lengths and
+//! element counts must fit in the remaining bytes, strings must be UTF-8, and tagged fields must be
+//! in ascending order and match their declared lengths. The reader allocates only for a string that
+//! spans two slices. Nesting depth is fixed by the schema. The number of trailing bytes is returned
+//! for the caller to check.
 //!
-//! A message of small elements would still take many times its length once it is decoded, so the
-//! elements of all lists of one message are counted too. Left out: what values mean.
+//! Many small elements would still decode to many times the message's size, so the total number of
+//! array elements is limited too. Field values are not validated.
 
 use std::borrow::Cow;
 
@@ -13,23 +13,23 @@ use bytes::Bytes;
 
 use crate::api::schema::{Group, Kind, Schema};
 
-/// Elements of one message that take more memory decoded than on the wire: groups, strings and unknown
-/// tagged fields. Each takes about 200 bytes at most.
+/// The limit per message on elements that grow when decoded: structs, strings and unknown tagged
+/// fields. Each takes at most about 200 bytes.
 pub(crate) const MOST_ELEMENTS: usize = 32_768;
-/// A string's longest length.
+/// The maximum length of a string, in bytes.
 const LONGEST_TEXT: usize = i16::MAX as usize;
 
-/// Why a message was not walked to its end.
+/// The reason that a message failed validation.
 pub(crate) type Why = &'static str;
 
-const CUT: Why = "a message is cut off";
-const NO_TEXT: Why = "a string is not UTF-8";
+const CUT: Why = "message is truncated";
+const NO_TEXT: Why = "string is not valid UTF-8";
 
-/// A message in one slice or several, and how far it was read.
+/// A cursor over a message that is stored in one or more slices.
 #[derive(Clone)]
 pub(crate) struct Reader<'a> {
     here: &'a [u8],
-    /// The last one comes first.
+    /// The remaining slices, in reverse order.
     behind: Vec<&'a [u8]>,
     left: usize,
     version: i16,
@@ -37,7 +37,7 @@ pub(crate) struct Reader<'a> {
     elements: usize,
 }
 
-/// Walks a message of that version, and says how many bytes follow it; the error says what is wrong with it.
+/// Validates a message against `schema` at `version`, and returns the number of trailing bytes.
 pub(super) fn walk(mut reader: Reader<'_>, schema: &Schema, version: i16) -> Result<usize, Why> {
     reader.become_version(version, version >= schema.flexible);
     reader.group(schema.body)?;
@@ -45,7 +45,7 @@ pub(super) fn walk(mut reader: Reader<'_>, schema: &Schema, version: i16) -> Res
 }
 
 impl<'a> Reader<'a> {
-    /// Reads these slices as one; nothing is flexible yet.
+    /// Creates a reader over the concatenated slices, initially in non-flexible mode.
     pub(super) fn new(parts: impl Iterator<Item = &'a Bytes>) -> Reader<'a> {
         let mut behind: Vec<&[u8]> = parts.map(|part| &part[..]).collect();
         behind.reverse();
@@ -54,22 +54,22 @@ impl<'a> Reader<'a> {
         Reader { here, behind, left, version: 0, flexible: false, elements: MOST_ELEMENTS }
     }
 
-    /// Reads what follows as that version has it.
+    /// Sets the version and encoding for the rest of the message.
     pub(super) fn become_version(&mut self, version: i16, flexible: bool) {
         (self.version, self.flexible) = (version, flexible);
     }
 
-    /// The version that is read.
+    /// The message version being read.
     pub(super) fn version(&self) -> i16 {
         self.version
     }
 
-    /// How many bytes are left.
+    /// The number of unread bytes.
     pub(super) fn left(&self) -> usize {
         self.left
     }
 
-    /// Leaves out so many bytes.
+    /// Skips `n` bytes.
     pub(super) fn skip(&mut self, n: usize) -> Result<(), Why> {
         self.left = self.left.checked_sub(n).ok_or(CUT)?;
         let mut missing = n;
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
         Ok(out)
     }
 
-    /// Copies what may lie across slices.
+    /// Fills `out` with the next bytes, which may span slices.
     fn copy(&mut self, out: &mut [u8]) -> Result<(), Why> {
         self.left = self.left.checked_sub(out.len()).ok_or(CUT)?;
         let mut out = out;
@@ -119,7 +119,7 @@ impl<'a> Reader<'a> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// An unsigned number of 32 bits in at most five bytes.
+    /// Reads an unsigned 32-bit varint of at most five bytes.
     fn varint(&mut self) -> Result<usize, Why> {
         let mut value = 0u64;
         for i in 0..5 {
@@ -133,7 +133,7 @@ impl<'a> Reader<'a> {
         Err("a varint is too long")
     }
 
-    /// A length: `None` stands for nothing at all.
+    /// Reads a length prefix. `None` means null.
     pub(super) fn length(&mut self, wide: bool) -> Result<Option<usize>, Why> {
         if self.flexible {
             return Ok(self.varint()?.checked_sub(1));
@@ -145,7 +145,7 @@ impl<'a> Reader<'a> {
         usize::try_from(length).map(Some).map_err(|_| "a length is negative")
     }
 
-    /// A string; `None` if there is none.
+    /// Reads a nullable string.
     pub(super) fn text(&mut self) -> Result<Option<Cow<'a, str>>, Why> {
         let Some(length) = self.length(false)? else {
             return Ok(None);
@@ -170,7 +170,7 @@ impl<'a> Reader<'a> {
         match kind {
             Kind::Fixed(n) => self.skip(*n),
             Kind::Text(optional) => match self.text()? {
-                None if !optional => Err("a string is missing"),
+                None if !optional => Err("non-nullable string is null"),
                 _ => Ok(()),
             },
             Kind::Blob => match self.length(true)? {
@@ -179,7 +179,7 @@ impl<'a> Reader<'a> {
             },
             Kind::List(of, optional) => match self.length(true)? {
                 None if *optional => Ok(()),
-                None => Err("a list is missing"),
+                None => Err("non-nullable array is null"),
                 Some(count) => self.list(of, count),
             },
             Kind::Group(group) => self.group(group),
@@ -188,7 +188,7 @@ impl<'a> Reader<'a> {
 
     fn list(&mut self, of: &Kind, count: usize) -> Result<(), Why> {
         if count > self.left / self.least(of).max(1) {
-            return Err("a list is longer than what is left can hold");
+            return Err("array length exceeds the remaining bytes");
         }
         if let Kind::Fixed(n) = of {
             return self.skip(count * n);
@@ -205,19 +205,22 @@ impl<'a> Reader<'a> {
         group.kinds(self.version).try_for_each(|kind| self.kind(kind))?;
         self.tags(|reader, tag| match group.tagged.iter().find(|t| t.0 as usize == tag) {
             None => Ok(false),
-            Some(known) if known.2 > reader.version => Err("a tagged field of a later version"),
+            Some(known) if known.2 > reader.version => {
+                Err("tagged field is not valid in this version")
+            }
             Some(known) => reader.kind(&known.1).map(|()| true),
         })
     }
 
-    /// The tagged fields of a header, none of which is known here.
+    /// Skips the tagged fields of a header. None of them is known.
     pub(super) fn header_tags(&mut self) -> Result<(), Why> {
         self.flexible = true;
         self.tags(|_, _| Ok(false))
     }
 
-    /// The tagged fields at the end of a group, if this version has any. `read` is given the tag of each, and
-    /// reads it to its end, or nothing of it and says so.
+    /// Reads the tagged fields at the end of a struct, if the version is flexible. `read` is called
+    /// with each tag. It either consumes the whole field and returns `true`, or consumes nothing
+    /// and returns `false`.
     pub(super) fn tags(
         &mut self,
         mut read: impl FnMut(&mut Self, usize) -> Result<bool, Why>,
@@ -226,9 +229,9 @@ impl<'a> Reader<'a> {
             return Ok(());
         }
         let count = self.varint()?;
-        // A tag and a length.
+        // Each field takes at least two bytes: a tag and a length.
         if count > self.left / 2 {
-            return Err("more tagged fields than what is left can hold");
+            return Err("tagged field count exceeds the remaining bytes");
         }
         self.elements =
             self.elements.checked_sub(count).ok_or("a message has too many elements")?;
@@ -236,7 +239,7 @@ impl<'a> Reader<'a> {
         for _ in 0..count {
             let tag = self.varint()?;
             if before.is_some_and(|before| tag <= before) {
-                return Err("tagged fields do not ascend");
+                return Err("tagged fields are not in ascending order");
             }
             before = Some(tag);
             let length = self.varint()?;
@@ -244,13 +247,13 @@ impl<'a> Reader<'a> {
             if !read(self, tag)? {
                 self.skip(length)?;
             } else if self.left != behind {
-                return Err("a tagged field is not as long as it says");
+                return Err("tagged field does not match its declared length");
             }
         }
         Ok(())
     }
 
-    /// The least bytes that this takes.
+    /// Returns the minimum encoded size of `kind`, in bytes.
     fn least(&self, kind: &Kind) -> usize {
         match kind {
             Kind::Fixed(n) => *n,

@@ -1,9 +1,11 @@
-//! What who asks in a version that is not served is told. Whoever sends ApiVersions in too new a version
-//! learns in the oldest format what there is. Versions that are only advertised (`api`) are refused in
-//! their own format, each topic or partition that was named with `UNSUPPORTED_VERSION`, by the schemas of
-//! request and answer. Everything else has no answer: the connection is to be closed.
+//! Responses to requests with an unsupported version. An ApiVersions request that is too new gets
+//! the supported versions in the version 0 format. Versions that are advertised but not served (see
+//! `api`) are rejected in their own format, with `UNSUPPORTED_VERSION` for each requested topic or
+//! partition. The response is built from the request and response schemas. Any other version gets
+//! no response, and the connection is closed.
 //!
-//! Left out: serving these. Their batches are of formats 0 and 1, which nobody writes any more.
+//! The advertised-only versions are not served because they use message formats 0 and 1, which are
+//! obsolete.
 
 use bytes::{BufMut, BytesMut};
 use host::Chunks;
@@ -15,10 +17,10 @@ use super::{Unserved, response, response_head};
 use crate::api::schema::Kind;
 use crate::api::{self, APIS};
 
-/// Kafka's code for it.
+/// Kafka's error code for an unsupported API version.
 const UNSUPPORTED_VERSION: i16 = 35;
 
-/// What this broker says it speaks.
+/// Builds the ApiVersions response that lists the advertised versions.
 pub(crate) fn api_versions(error: i16) -> ApiVersionsResponse {
     let told = APIS.iter().filter_map(|api| Some((api.key, api.advertised?)));
     let keys = told.map(|(key, (min, max))| {
@@ -27,8 +29,8 @@ pub(crate) fn api_versions(error: i16) -> ApiVersionsResponse {
     ApiVersionsResponse::default().with_error_code(error).with_api_keys(keys.collect())
 }
 
-/// The answer to a request of a version that is not served; `None` if there is no way to say it, or if
-/// the request wants no answer.
+/// Returns the error response to a request with an unsupported version, or `None` if it cannot be
+/// encoded or the request expects no response.
 pub(crate) fn refusal(asked: &Unserved) -> Option<Chunks> {
     if asked.api == ApiKey::ApiVersions {
         return response(0, asked.correlation, &api_versions(UNSUPPORTED_VERSION)).ok();
@@ -43,7 +45,7 @@ pub(crate) fn refusal(asked: &Unserved) -> Option<Chunks> {
     body.text().ok()?;
     reader::walk(body.clone(), api.request, asked.version).ok()?;
     body.become_version(asked.version, false);
-    // Its first field says whether anybody waits for an answer.
+    // The first field is `acks`, and acks=0 expects no response.
     if asked.api == ApiKey::Produce && body.clone().i16().ok()? == 0 {
         return None;
     }
@@ -54,11 +56,11 @@ pub(crate) fn refusal(asked: &Unserved) -> Option<Chunks> {
     Some(out.freeze().into())
 }
 
-/// A topic or a partition that a request names: its first field, which stands first in the answer too, and
-/// what is named below it.
+/// A topic or partition in a request: its encoded first field, which the response echoes, and its
+/// nested entries.
 struct Named(Vec<u8>, Vec<Named>);
 
-/// What the first list of groups among these fields names.
+/// Reads the entries of the first array of structs among `fields`.
 fn named(
     body: &mut Reader<'_>,
     fields: impl Iterator<Item = &'static Kind>,
@@ -86,7 +88,8 @@ fn named(
     Ok(found.unwrap_or_default())
 }
 
-/// Writes fields of an answer: the code, names again, and everywhere else that nothing is known.
+/// Writes the fields of an error response: the error code, the echoed names, and placeholder values
+/// elsewhere.
 fn refuse(
     out: &mut BytesMut,
     fields: impl Iterator<Item = &'static Kind>,

@@ -1,6 +1,6 @@
-//! Messages on the wire: every message in every version against the other party's encoder and decoder, and
-//! what is refused in the words of versions that nobody serves. The other party is the crate whose message
-//! types are used; what clients really send is tried by real ones.
+//! Wire format tests. Every message in every version is checked against the encoder and decoder of
+//! the `kafka-protocol` crate, and unsupported versions must be rejected in their own format.
+//! Separate tests with real clients cover the bytes that clients actually send.
 
 use std::fmt::Debug;
 
@@ -17,7 +17,7 @@ mod samples;
 const LIMITS: Limits =
     Limits { batch: 1 << 20, unpacked: 1 << 20, at_once: 1 << 20, request: 1 << 20 };
 
-/// A message of whose bytes nothing is left.
+/// Decodes a message and asserts that no bytes remain.
 fn read<T: Encodable + Decodable>(bytes: &[u8], version: i16) -> T {
     let mut rest = Bytes::copy_from_slice(bytes);
     let read = T::decode(&mut rest, version).unwrap();
@@ -25,7 +25,7 @@ fn read<T: Encodable + Decodable>(bytes: &[u8], version: i16) -> T {
     read
 }
 
-/// What is asked in each version goes over the wire and comes back equal; what is answered too.
+/// Checks that a request and its response round-trip in every served version.
 fn crosses<R>()
 where
     R: KafkaRequest + Debug,
@@ -39,7 +39,7 @@ where
         let got = request(frame.clone(), &LIMITS).unwrap();
         assert_eq!((got.api, got.version, got.correlation), (api.key, version, 77));
         assert_eq!(encoded(&got.body, version), plain, "{:?} {version}", api.key);
-        // Nothing may be missing; what follows a request is no part of it.
+        // A truncated request is rejected, and trailing bytes are ignored.
         for cut in 0..frame.len() {
             assert!(request(frame.slice(..cut), &LIMITS).is_err(), "{:?} {version} {cut}", api.key);
         }
@@ -62,20 +62,20 @@ where
 
 macro_rules! for_all_messages {
     ($($key:ident $body:ident $class:literal $served:tt $advertised:tt $schema:ident;)+) => {
-        /// The question as the other party writes it.
+        /// Encodes a request body with `kafka-protocol`.
         fn encoded(body: &RequestKind, version: i16) -> Vec<u8> {
             let mut out = BytesMut::new();
             match body { $(RequestKind::$key(body) => body.encode(&mut out, version),)+ }.unwrap();
             out.into()
         }
 
-        /// The versions that the other party knows.
+        /// The versions that `kafka-protocol` supports.
         fn known(key: ApiKey) -> VersionRange {
             match key { $(ApiKey::$key => $body::VERSIONS,)+ other => panic!("{other:?}") }
         }
 
         #[test]
-        fn every_message_crosses_the_wire_in_every_version() {
+        fn every_message_round_trips_in_every_version() {
             $(crosses::<$body>();)+
         }
     };
@@ -83,17 +83,17 @@ macro_rules! for_all_messages {
 api::with_apis!(for_all_messages);
 
 #[test]
-fn what_carries_records_is_what_the_other_party_reads() {
+fn zero_copy_codecs_match_kafka_protocol() {
     let batches = [Bytes::from_static(b"one batch"), Bytes::from_static(b"and another")];
     for version in 3..=9 {
         let partitions = vec![(0, batches[0].clone()), (5, batches[1].clone())];
         let topics = vec![ProducedTopic { name: "t".into(), partitions }];
         let asked = Produced { acks: -1, timeout_ms: 1500, topics };
         let frame = ask(version, 1, "c", &asked).unwrap();
-        // The records travel as the producer's own slices.
+        // The frame shares the producer's slices.
         assert!(frame.parts().any(|p| p.as_ptr() == batches[0].as_ptr()));
         let got = request(frame, &LIMITS).unwrap();
-        let RequestKind::Produce(got) = got.body else { panic!("another request") };
+        let RequestKind::Produce(got) = got.body else { panic!("expected a Produce request") };
         let shared = got.topic_data[0].partition_data[0].records.as_ref().unwrap();
         assert_eq!(shared.as_ptr(), batches[0].as_ptr());
         assert_eq!((got.acks, got.timeout_ms, got.topic_data.len()), (-1, 1500, 1));
@@ -141,7 +141,7 @@ fn what_carries_records_is_what_the_other_party_reads() {
 }
 
 #[test]
-fn advertised_versions_are_answered_and_served_ones_can_be_spoken() {
+fn advertised_and_served_versions_are_consistent() {
     for api in APIS {
         let (first, last) = api.served;
         let known = known(api.key);
@@ -149,7 +149,7 @@ fn advertised_versions_are_answered_and_served_ones_can_be_spoken() {
         let Some((told_first, told_last)) = api.advertised else { continue };
         assert_eq!(told_last, last, "{:?}", api.key);
         assert!(told_first <= first);
-        // Both flexible boundaries are the other party's.
+        // The first flexible request and response versions match `kafka-protocol`.
         for version in first..=last {
             let flexible = api.key.request_header_version(version) > 1;
             assert_eq!(flexible, version >= api.request.flexible, "{:?} {version}", api.key);
@@ -160,7 +160,7 @@ fn advertised_versions_are_answered_and_served_ones_can_be_spoken() {
     }
 }
 
-/// A request of any version: header, and a body that is already encoded.
+/// Builds a request of any version from a header and an encoded body.
 fn raw(key: i16, version: i16, body: &[u8]) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(key);
@@ -180,7 +180,7 @@ fn refused(key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
 }
 
 #[test]
-fn too_new_a_question_what_there_is_is_answered_in_the_oldest_words() {
+fn too_new_api_versions_request_gets_version_0_response() {
     for version in [4, 5, 99] {
         let mut told = refused(18, version, b"\x01\x02\x03whatever").unwrap();
         assert_eq!(told.split_to(4)[..], 41i32.to_be_bytes());
@@ -194,18 +194,21 @@ fn too_new_a_question_what_there_is_is_answered_in_the_oldest_words() {
                     .with_max_version(9)
             )
         );
-        // What librdkafka looks for before it uses idempotence, LZ4 or zstd.
+        // The versions that librdkafka requires before it uses idempotence, LZ4 or zstd.
         for (key, min, max) in [(0, 2, 7), (1, 2, 10), (10, 0, 0), (22, 0, 0), (2, 1, 1)] {
             let api = told.api_keys.iter().find(|api| api.api_key == key).unwrap();
             assert!(api.min_version <= min && max <= api.max_version, "{key}");
         }
         let own = |key: i16| [56, 62, 63, 67].contains(&key);
-        assert!(!told.api_keys.iter().any(|api| own(api.api_key)), "those are for brokers");
+        assert!(
+            !told.api_keys.iter().any(|api| own(api.api_key)),
+            "inter-broker APIs are not advertised"
+        );
     }
 }
 
 #[test]
-fn versions_that_are_only_advertised_are_refused_in_their_own_words() {
+fn advertised_only_versions_are_rejected_in_their_own_format() {
     // A topic "ab" with partitions 0 and 7.
     let topic = b"\0\0\0\x01\0\x02ab\0\0\0\x02";
     let code = [0, 35];
@@ -260,15 +263,16 @@ fn versions_that_are_only_advertised_are_refused_in_their_own_words() {
         let told = [&41i32.to_be_bytes()[..], b"\0\0\0\x01\0\x02ab", &code, why].concat();
         assert_eq!(refused(19, version, &body).unwrap(), told, "{version}");
     }
-    // What nobody was told of has no answer.
+    // Versions that are not advertised get no response.
     assert_eq!(refused(0, 10, b""), None);
     assert_eq!(refused(3, 12, b""), None);
     assert_eq!(refused(56, 1, b""), None);
 }
 
-/// What librdkafka 2.16 asks for all topics with: it writes the absent list in four bytes and not in one.
+/// librdkafka 2.16 sends this Metadata request for all topics. It encodes the null array in four
+/// bytes instead of one.
 #[test]
-fn bytes_behind_a_request_are_no_part_of_it() {
+fn trailing_bytes_after_request_are_ignored() {
     let request = request(raw(3, 9, &[0, 0, 0, 0, 0, 1, 0, 0, 0]), &LIMITS).unwrap();
     assert!(matches!(request.body, RequestKind::Metadata(asked) if asked.topics.is_none()));
 }

@@ -1,6 +1,6 @@
-//! Frames of somebody who means harm: a dozen that name more than they bring, and any others. Each is
-//! refused for what it is, or decodes; nothing panics, and what is allocated is bounded by the bytes at hand
-//! or by the caps.
+//! Tests with malicious frames: twelve crafted ones that declare more data than they contain, and
+//! random ones. Each frame either decodes or is rejected with the right error. Nothing panics, and
+//! allocation is bounded by the input size or the configured limits.
 
 use std::mem::size_of;
 
@@ -12,7 +12,7 @@ use super::super::reader::MOST_ELEMENTS;
 use super::*;
 use crate::batch::{self, Codec, Record, Trust};
 
-/// What becomes of a frame: what the broker reads of it, up to the batches of a Produce.
+/// Parses a frame as the broker does, including the batches of a Produce request.
 fn verdict(frame: Bytes, limits: &Limits) -> Result<&'static str, String> {
     let asked = match request(frame, limits) {
         Ok(asked) => asked,
@@ -29,14 +29,14 @@ fn verdict(frame: Bytes, limits: &Limits) -> Result<&'static str, String> {
     Ok("batches")
 }
 
-/// A Produce of version 7 that brings one batch.
+/// Builds a version 7 Produce request with one batch.
 fn producing(batch: Bytes) -> Bytes {
     let topics = vec![ProducedTopic { name: "t".into(), partitions: vec![(0, batch)] }];
     ask(7, 1, "c", &Produced { acks: 1, timeout_ms: 1, topics }).unwrap().to_bytes()
 }
 
-/// A batch whose header says what `codec` and `count` say, around bytes that are somebody's own. The
-/// checksum is right.
+/// Builds a batch around an arbitrary `payload`, with `codec` and `count` in its header and a valid
+/// checksum.
 fn batch_of(codec: i16, count: i32, payload: &[u8]) -> Bytes {
     let mut out = vec![0; 61];
     out[8..12].copy_from_slice(&(49 + payload.len() as i32).to_be_bytes());
@@ -49,14 +49,14 @@ fn batch_of(codec: i16, count: i32, payload: &[u8]) -> Bytes {
     batch::summed(out)
 }
 
-/// A batch of one record of zeroes, far longer than what may come out.
+/// Builds a decompression bomb: one record of zeroes, far larger than the decompression limit.
 fn bomb(codec: Codec) -> Bytes {
     let record = Record { value: Some(vec![0; 64 << 20].into()), ..Record::default() };
     batch::encode(&[record], codec, None)
 }
 
 #[test]
-fn twelve_hostile_frames_are_refused_for_what_they_are() {
+fn twelve_malicious_frames_are_rejected_with_specific_errors() {
     let limits = Limits { unpacked: 1 << 20, ..Limits::new(1 << 20, 1 << 20) };
     let wide = [0xff, 0xff, 0xff, 0xff, 0x0f];
     let lz4 = bomb(Codec::Lz4);
@@ -67,7 +67,7 @@ fn twelve_hostile_frames_are_refused_for_what_they_are() {
         (
             "a count of 2^31 - 1",
             raw(3, 1, &i32::MAX.to_be_bytes()),
-            "a list is longer than what is left can hold",
+            "array length exceeds the remaining bytes",
         ),
         ("a gzip bomb", producing(bomb(Codec::Gzip)), "a batch is too large"),
         (
@@ -76,34 +76,34 @@ fn twelve_hostile_frames_are_refused_for_what_they_are() {
             "a zstd frame's window is over 128 MiB",
         ),
         (
-            "a varint without an end",
+            "an unterminated varint",
             raw(3, 9, &[&[0][..], &[0x80; 12]].concat()),
             "a varint is too long",
         ),
-        ("half a frame", producing(one.clone()).slice(..40), "a message is cut off"),
+        ("half a frame", producing(one.clone()).slice(..40), "message is truncated"),
         (
             "2^32 - 1 tagged fields",
             raw(3, 9, &[&[0, 1, 0, 0, 0][..], &wide].concat()),
-            "more tagged fields than what is left can hold",
+            "tagged field count exceeds the remaining bytes",
         ),
         ("a negative length", raw(3, 1, &[0, 0, 0, 1, 0xff, 0xfe]), "a length is negative"),
         (
-            "a string that is no UTF-8",
+            "a string with invalid UTF-8",
             raw(3, 1, &[0, 0, 0, 1, 0, 2, 0xc3, 0x28]),
-            "a string is not UTF-8",
+            "string is not valid UTF-8",
         ),
         (
-            "a lie about the count of records",
+            "a wrong record count",
             producing(batch_of(0, i32::MAX, &one[61..])),
             "a batch has fewer records than it says",
         ),
         (
-            "a snappy block that says 1 GiB",
+            "a snappy block that declares 1 GiB",
             producing(batch_of(2, 1, &snappy)),
             "a batch is no snappy",
         ),
         ("an lz4 bomb", producing(lz4), "a batch is too large"),
-        ("an unknown api", raw(4711, 0, b""), "a request of an unknown api"),
+        ("an unknown API key", raw(4711, 0, b""), "request has an unknown API key"),
     ];
     assert_eq!(frames.len(), 12);
     for (what, frame, why) in frames {
@@ -115,7 +115,7 @@ fn twelve_hostile_frames_are_refused_for_what_they_are() {
 
 #[test]
 fn elements_are_counted_over_all_lists_of_a_message() {
-    // 40 topics of a thousand partitions each fit into the frame, but not into the bound.
+    // 40 topics with 1,000 partitions each fit in the frame but exceed the element limit.
     let request = |topics: i32| {
         let topic = [&b"\0\x01t\0\0\x03\xe8"[..], &[0; 12_000]].concat();
         let all = topic.repeat(topics as usize);
@@ -123,7 +123,7 @@ fn elements_are_counted_over_all_lists_of_a_message() {
     };
     assert_eq!(verdict(request(32), &LIMITS), Ok("a request"));
     assert_eq!(verdict(request(40), &LIMITS), Err("a message has too many elements".into()));
-    // What decoded elements come to at most.
+    // Check the upper bound on the size of a decoded element.
     let sizes = [
         size_of::<fetch_request::FetchTopic>(),
         size_of::<fetch_request::FetchPartition>(),
@@ -141,20 +141,21 @@ fn elements_are_counted_over_all_lists_of_a_message() {
 }
 
 #[test]
-fn tagged_fields_ascend_and_fill_what_they_say() {
+fn tagged_fields_must_ascend_and_match_their_length() {
     let head = |tags: &[u8]| raw(3, 9, &[&[0, 0, 1, 0, 0][..], tags].concat());
     assert_eq!(verdict(head(&[0]), &LIMITS), Ok("a request"));
     assert_eq!(verdict(head(&[2, 5, 1, 9, 7, 0]), &LIMITS), Ok("a request"));
     let twice = head(&[2, 5, 1, 9, 5, 0]);
-    assert_eq!(verdict(twice, &LIMITS), Err("tagged fields do not ascend".into()));
-    // Fetch's own tag 0 is the cluster's name: here its length is 2, but the field says 4.
+    assert_eq!(verdict(twice, &LIMITS), Err("tagged fields are not in ascending order".into()));
+    // Tag 0 of Fetch is the cluster id. Here the string has length 2, but the field declares 4
+    // bytes.
     let fetch = [&[0; 26][..], &[1, 1, 1, 1, 0, 4, 3, b'a', b'b', b'c']].concat();
     let wrong = raw(1, 12, &fetch);
     let got = verdict(wrong, &LIMITS);
-    assert_eq!(got, Err("a tagged field is not as long as it says".into()));
+    assert_eq!(got, Err("tagged field does not match its declared length".into()));
 }
 
-/// Valid frames of every kind, in the first and the last version.
+/// Returns a valid frame for the first and last served version of every API.
 fn valid() -> Vec<Bytes> {
     let both = APIS.iter().flat_map(|api| [(api, api.served.0), (api, api.served.1)]);
     let frames = both.map(|(api, version)| {
@@ -165,7 +166,7 @@ fn valid() -> Vec<Bytes> {
     frames.collect()
 }
 
-/// A change of a few bytes: overwritten, cut out, or put in.
+/// A mutation that overwrites, deletes or inserts a few bytes.
 #[derive(Clone, Debug)]
 enum Change {
     Set(Index, u8),
@@ -209,7 +210,7 @@ fn changed(bytes: &[u8], changes: &[Change]) -> Vec<u8> {
     out
 }
 
-/// The same bytes in several slices.
+/// Splits `bytes` into slices at the given positions.
 fn pieces(bytes: &[u8], cuts: &[Index]) -> Chunks {
     let mut at: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len() + 1)).collect();
     at.extend([0, bytes.len()]);
@@ -223,7 +224,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn slices_make_no_difference(
+    fn parsing_is_independent_of_slice_boundaries(
         which in any::<Index>(), changes in changes(),
         cuts in prop::collection::vec(any::<Index>(), 0..5),
     ) {
@@ -246,7 +247,7 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_answer_to_a_fetch_is_read_as_the_other_party_does(
+    fn mutated_fetch_response_decodes_as_in_kafka_protocol(
         version in 4i16..=12, changes in changes(),
         cuts in prop::collection::vec(any::<Index>(), 0..4),
     ) {
@@ -278,26 +279,26 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_frame_is_refused_or_decodes(which in any::<Index>(), changes in changes()) {
+    fn mutated_frame_is_rejected_or_decodes(which in any::<Index>(), changes in changes()) {
         let frames = valid();
         let frame = changed(&frames[which.index(frames.len())], &changes);
         match request(frame, &LIMITS) {
-            // What was walked is what the decoder finds.
-            Err(Malformed::Frame(why)) => prop_assert_ne!(why, "a request does not decode"),
+            // A frame that passes validation must also decode.
+            Err(Malformed::Frame(why)) => prop_assert_ne!(why, "failed to decode the request"),
             Err(Malformed::Unserved(asked)) => drop(refusal(&asked)),
             Ok(got) => drop(encoded(&got.body, got.version)),
         }
     }
 
     #[test]
-    fn any_body_is_refused_or_decodes(
+    fn arbitrary_body_is_rejected_or_decodes(
         api in any::<Index>(), version in 0i16..14,
         body in prop::collection::vec(prop_oneof![3 => 0u8..4, 1 => any::<u8>()], 0..80),
     ) {
         let api = &APIS[api.index(APIS.len())];
         let head: &[u8] = if version >= api.request.flexible { &[0] } else { &[] };
         match request(raw(api.key as i16, version, &[head, &body].concat()), &LIMITS) {
-            Err(Malformed::Frame(why)) => prop_assert_ne!(why, "a request does not decode"),
+            Err(Malformed::Frame(why)) => prop_assert_ne!(why, "failed to decode the request"),
             Err(Malformed::Unserved(asked)) => drop(refusal(&asked)),
             Ok(got) => drop(encoded(&got.body, got.version)),
         }
@@ -308,7 +309,7 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_batch_is_refused_or_holds_what_it_says(
+    fn mutated_batch_is_rejected_or_matches_its_header(
         codec in prop::sample::select(&Codec::ALL[..]),
         values in prop::collection::vec(prop::collection::vec(0u8..3, 0..60), 1..6),
         changes in changes(),
@@ -318,7 +319,7 @@ proptest! {
             .map(|v| Record { timestamp: 5, value: Some(v.clone().into()), ..Record::default() })
             .collect();
         let good = batch::encode(&records, codec, None);
-        // The checksum is put right, else nothing else would be looked at.
+        // Recompute the checksum, or validation would stop there.
         let bytes = changed(&good, &changes);
         let bytes = if bytes.len() < 21 { bytes.into() } else { batch::summed(bytes) };
         let small = Limits { batch: 2048, unpacked: 2048, at_once: 2048, request: 4096 };
@@ -330,7 +331,7 @@ proptest! {
         }
         for found in batch::batches(bytes, Trust::Peer, &small).unwrap_or_default() {
             if let Ok(read) = batch::decode(&found, &small) {
-                // Each has seven bytes at least.
+                // Each record takes at least seven bytes.
                 prop_assert!(read.len() <= 2048 / 7);
             }
         }

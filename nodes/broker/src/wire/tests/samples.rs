@@ -1,5 +1,6 @@
-//! A message of any kind with everything in it that its version can say, written as its schema has it. Of two
-//! elements of a list the second lacks what may be missing, and so does the message itself in odd versions.
+//! Generates a sample message from a schema, with every field that its version supports. Nullable
+//! fields are null in the second of each array's two elements, and at the top level in odd
+//! versions.
 
 use bytes::BufMut;
 
@@ -9,15 +10,15 @@ struct Sample {
     out: Vec<u8>,
     version: i16,
     flexible: bool,
-    /// Whether what may be missing is there.
+    /// Whether nullable fields have values.
     whole: bool,
-    /// Whether there are tagged fields that nobody knows. Of those of a Produce nothing is kept.
+    /// Whether to add unknown tagged fields. Produce gets none, because its decoder drops them.
     strange: bool,
-    /// The last number, so that no two are the same for long.
+    /// The last value written to a numeric field, so that nearby fields differ.
     number: u8,
 }
 
-/// The message's bytes.
+/// Returns the encoded body of a sample message.
 pub(super) fn body(schema: &Schema, version: i16) -> Vec<u8> {
     let flexible = version >= schema.flexible;
     let whole = version % 2 == 0;
@@ -46,7 +47,7 @@ impl Sample {
 
     fn kind(&mut self, kind: &Kind) {
         match kind {
-            // It may be a flag.
+            // A one-byte field may be a boolean.
             Kind::Fixed(1) => self.out.push(1),
             Kind::Fixed(n) => {
                 self.number = self.number % 100 + 1;
