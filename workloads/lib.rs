@@ -10,8 +10,8 @@
 //!
 //! All features are on by default.
 //!
-//! A workload issues requests through the node's client library and records each request and response on the
-//! client's host. It knows nothing of faults or checks.
+//! A workload issues requests through the node's client library and records each request and
+//! response on the client's host. It does not depend on faults or checks.
 
 #[macro_use]
 mod macros;
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use seed::registry::Word;
 use seed::workload::Workload;
 
-/// Every workload of the enabled features, in alphabetical order.
+/// Returns the registry entries of all workloads of the enabled features, in alphabetical order.
 pub fn words() -> Vec<Word<Arc<dyn Workload>>> {
     let subjects = [
         generic::words(),

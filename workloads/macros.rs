@@ -1,12 +1,15 @@
 //! Macros for declaring workloads.
 
-/// Declares the workloads of a directory and defines its `words()`. Each workload is a module with a
-/// description, `ABOUT`, and a constructor, `make`, and is named after that module. Two attributes are accepted:
+/// Declares the workloads of a directory and defines its `words()`. Each workload is a module with
+/// a description, `ABOUT`, and a constructor, `make`, and is named after that module. Two
+/// attributes are accepted:
 ///
-/// - `#[events(A, B)]`: the event types that its clients record on any kind of node. Triggers may wait for them.
-/// - `#[dated]`: what its clients record may contain the wall-clock time.
+/// - `#[events(A, B)]`: the event types that its clients emit on any kind of node. Triggers may
+///   wait for them.
+/// - `#[dated]`: the events of its clients may contain the wall-clock time.
 ///
-/// The macro imitates `cfg_if!` because that is the only macro in which `cargo fmt` looks for modules.
+/// The macro imitates `cfg_if!` because that is the only macro in which `cargo fmt` looks for
+/// modules.
 macro_rules! cfg_if {
     (if #[cfg(all())] { $($(#[$($attribute:tt)+])* mod $name:ident;)* }) => {
         $(mod $name;)*

@@ -1,6 +1,6 @@
-//! What the loads on brokers share: parameters of a topic and of its producers, a client's way to the brokers
-//! and its producers, and the reading back after a blackout. What a record is, and what is recorded of it,
-//! `kafka_records` says. Left out: keys, and headers of records.
+//! Code shared by the broker workloads: topic and producer parameters, the setup of clients and
+//! producers, and the read-back after the final power loss. The record format and its events are in
+//! `kafka_records`. Not modelled: record keys and headers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,76 +21,80 @@ use crate::broker::kafka_records::{Voice, Written, record};
 use crate::common::per_run::PerRun;
 use crate::common::values::{self, Content};
 
-/// The thread of a client's connections.
+/// The name of the thread that serves a client's connections.
 pub(crate) const IO: &str = "client";
-/// The first day of 2026, in ms since 1970.
+/// The base of record timestamps: 2026-01-01, in ms since the Unix epoch.
 const SOME_DAY: i64 = 1_767_225_600_000;
-/// How long a topic's creation is tried.
+/// The timeout for creating a topic.
 const CREATION: Duration = Duration::from_secs(60);
-/// A partition of which nothing has come for so long after a blackout cannot be read.
+/// During the read-back, a partition counts as unreadable if it returns nothing for this long.
 pub(crate) const UNREADABLE: Duration = Duration::from_secs(8);
-/// The pause before a topic that was refused is asked for again.
+/// The pause before a failed topic creation is retried.
 const UNMADE: Duration = Duration::from_millis(100);
-/// What a client that has nothing to wait for spends on a record at least.
+/// The minimum simulated time that a client spends per record, even if it never has to wait.
 pub(crate) const LEAST: Duration = Duration::from_micros(1);
 
 host::settings! {
-    /// How a record comes to its partition.
+    /// How a record's partition is chosen.
     pub enum Partitioner { RoundRobin = "round_robin", Drawn = "drawn" }
-    /// What an acknowledgement waits for.
+    /// Which replicas must have a batch before it is acknowledged (Kafka's `acks`).
     pub enum Acks { None = "0", Leader = "1", All = "all" }
 
-    /// What the loads that produce have in common.
+    /// The parameters that all producer workloads share.
     pub struct Common {
-        /// How many client processes there are, each on a host of its own.
+        /// The number of client processes, each on its own host.
         clients: u64 = "1", "1..1000";
-        /// The topic; it is created with so many partitions and replicas.
+        /// The topic to write to. It is created with the given `partitions` and `replicas`.
         topic: Text = "load", "";
-        /// Its partitions.
+        /// The number of partitions of the topic.
         partitions: u64 = "3", "1..64";
-        /// Copies of each; 0: as many as the brokers give a new topic.
+        /// The topic's replication factor. 0 uses the brokers' default.
         replicas: u64 = "0", "0..16";
-        /// The size of a value; with `value_max` the least size.
+        /// The size of a value, or the minimum size if `value_max` is set.
         value: Size = "1KB", "16B..1MB";
-        /// The greatest size of a value, which is then drawn uniformly; 0: all have size `value`.
+        /// The maximum size of a value. Sizes are sampled uniformly from `value` to `value_max`.
+        /// With 0, all values have size `value`.
         value_max: Size = "0B", "0B..1MB";
-        /// Values are noise, a short pattern that repeats, or lines of JSON: on it depends how far they
-        /// compress.
+        /// The content of values: random bytes, a short repeating pattern, or JSON lines. This
+        /// determines how well they compress.
         content: Content = "random";
-        /// How a record comes to its partition: one after the other, or drawn.
+        /// How a record's partition is chosen: round-robin, or at random (`drawn`).
         partitioner: Partitioner = "round_robin";
-        /// What an acknowledgement waits for: nothing, the leader, all in-sync replicas.
+        /// Which replicas must have a batch before it is acknowledged: none, the leader, or all
+        /// in-sync replicas.
         acks: Acks = "all";
-        /// Whether producers have a name and number their batches, so that none is twice in the log.
+        /// Whether producers use a producer id and sequence numbers, so that no batch is appended
+        /// twice.
         idempotent: bool = "off";
-        /// How batches are compressed.
+        /// The compression codec for batches.
         compression: Choice = "none", "none|gzip|snappy|lz4|zstd";
         /// How long a batch waits for more records.
         linger: Duration = "0ns", "0ns..10s";
-        /// The bytes of a batch, before compression.
+        /// The maximum size of a batch, before compression.
         batch_size: Size = "16KiB", "64B..1MiB";
-        /// The records of a batch; 0: as many as fit.
+        /// The maximum number of records in a batch. 0 means as many as fit.
         records_per_batch: u64 = "0", "0..1000000";
-        /// Requests without an answer on a connection.
+        /// The maximum number of requests in flight on one connection.
         max_in_flight: u64 = "5", "1..1000";
-        /// How often a batch is sent again.
+        /// The maximum number of retries per batch.
         retries: u64 = "3", "0..2147483647";
-        /// The pause before that.
+        /// The pause before a batch is retried.
         retry_backoff: Duration = "100ms", "0ns..1min";
-        /// How long an answer may take before the connection is given up.
+        /// How long a producer waits for a response before it closes the connection.
         request_timeout: Duration = "30s", "1ms..1h";
-        /// How long a batch may take in all; who waits for it gives up then.
+        /// The delivery timeout of a batch, including all retries.
         timeout: Duration = "30s", "1ms..1h";
-        /// Bytes of records that are not over, before a producer waits.
+        /// The maximum total size of buffered and in-flight records. A producer blocks when it is
+        /// reached.
         buffer_memory: Size = "32MiB", "1KiB..4GiB";
-        /// Whether the threads of a client share an interpreter's lock, as Python's do.
+        /// Whether a client's threads share a global interpreter lock, as in Python.
         interpreter: bool = "off";
-        /// Each client begins at a time drawn between zero and this.
+        /// Each client starts after a random delay of at most this duration.
         stagger: Duration = "20ms", "0ns..1h";
     }
 }
 
-/// Parameters of a load beside the common ones; one flat list.
+/// A workload's own parameters combined with the common ones, exposed as one flat list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct With<A> {
     pub(crate) own: A,
@@ -116,32 +120,33 @@ impl<A: Settings> Settings for With<A> {
     }
 }
 
-/// Whether a topic may have that name.
+/// Checks that `name` is a valid topic name.
 pub(crate) fn good_topic(name: &str) -> Result<(), String> {
     let good = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     if name.is_empty() || name.len() > 200 || !name.chars().all(good) || name.starts_with('.') {
         return Err(format!(
-            "`{name}` is no name of a topic; allowed: letters, digits, `.`, `_`, `-`, not first a dot"
+            "invalid topic name `{name}`; use 1 to 200 letters, digits, `.`, `_` or `-`, and do \
+             not start with a dot"
         ));
     }
     Ok(())
 }
 
 impl Common {
-    /// Checks what no single range can say.
+    /// Checks the constraints that the range of a single parameter cannot express.
     pub(crate) fn validate(&self) -> Result<(), String> {
         values::sizes(self.value, self.value_max)?;
         good_topic(&self.topic.0)?;
         if self.idempotent && self.acks != Acks::All {
-            return Err("idempotent producers need acks = \"all\"".into());
+            return Err("idempotent producers need `acks = \"all\"`".into());
         }
         if self.idempotent && self.max_in_flight > 5 {
-            return Err("idempotent producers need max_in_flight of 5 or fewer".into());
+            return Err("idempotent producers need a `max_in_flight` of at most 5".into());
         }
         Ok(())
     }
 
-    /// What an acknowledgement waits for, as Kafka counts it.
+    /// Returns `acks` as it is encoded in the Kafka protocol.
     pub(crate) fn acks(&self) -> i16 {
         match self.acks {
             Acks::None => 0,
@@ -150,12 +155,12 @@ impl Common {
         }
     }
 
-    /// The range of sizes of a value.
+    /// Returns the minimum and maximum size of a value.
     pub(crate) fn sizes(&self) -> (u64, u64) {
         (self.value.0, self.value.0.max(self.value_max.0))
     }
 
-    /// How producers go about it.
+    /// Returns the producer options for these parameters.
     pub(crate) fn options(&self) -> Options {
         Options {
             acks: self.acks(),
@@ -174,13 +179,13 @@ impl Common {
         }
     }
 
-    /// The thread on which a client's own work is done. Under an interpreter's lock it is another one than
-    /// that of its connections, which wait for brokers and not for the lock.
+    /// Returns the thread that runs a client's application code. With an interpreter lock it is
+    /// separate from the I/O thread, because connections wait for brokers and not for the lock.
     pub(crate) fn thread(&self, client: &Client) -> Thread {
         client.host.thread(if self.interpreted() { "interpreter" } else { IO })
     }
 
-    /// Whether a client's threads share an interpreter's lock.
+    /// Whether a client's threads share an interpreter lock.
     pub(crate) fn interpreted(&self) -> bool {
         self.interpreter
     }
@@ -189,7 +194,7 @@ impl Common {
         Place::new(&self.topic.0, partition)
     }
 
-    /// A client's view of the cluster, once the topic is there.
+    /// Connects a client to the cluster, creates the topic, and waits until it exists.
     pub(crate) async fn reach(&self, client: &Client) -> Cluster {
         let thread = client.host.thread(IO);
         let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
@@ -197,7 +202,7 @@ impl Common {
         let partitions = self.partitions as u32;
         let replicas = if self.replicas == 0 { -1 } else { self.replicas as i16 };
         while cluster.create(topic, partitions, replicas, CREATION).await.is_err() {
-            // Too few brokers may be there yet.
+            // Too few brokers may be up yet.
             client.host.clock().sleep(UNMADE).await;
         }
         cluster.topic(topic).await;
@@ -205,7 +210,7 @@ impl Common {
     }
 }
 
-/// A producer, and its numbers for the partitions of the topic.
+/// A producer and its lane index for each partition of the topic.
 #[derive(Clone)]
 pub(crate) struct Made {
     pub(crate) producer: Arc<Producer>,
@@ -213,7 +218,7 @@ pub(crate) struct Made {
 }
 
 impl Common {
-    /// A producer of a client: which of how many.
+    /// Creates producer number `producer` of a client that has `producers` in total.
     pub(crate) fn producer(
         &self,
         client: &Client,
@@ -225,7 +230,7 @@ impl Common {
         self.producer_on((client, thread), cluster, (producer, producers), written, self.options())
     }
 
-    /// One that works on a thread of its own and goes about it in its own way.
+    /// Creates a producer that runs on `thread` and uses `options`.
     pub(crate) fn producer_on(
         &self,
         (client, thread): (&Client, Thread),
@@ -242,7 +247,7 @@ impl Common {
         let host = client.host.clone();
         let voice = Voice { client, producer, producers, written, kind, acks, idempotent };
         let producer = Producer::new(&host, thread, cluster, options, Arc::new(voice));
-        // Somebody else may have created the topic with fewer.
+        // Another client may have created the topic with fewer partitions.
         let partitions = cluster.partitions(&self.topic.0).unwrap_or(u32::MAX);
         let places = (0..partitions.min(self.partitions as u32)).map(|at| self.place(at));
         let lanes = places.map(|place| producer.lane(&place)).collect();
@@ -250,7 +255,7 @@ impl Common {
     }
 }
 
-/// Does all of it on tasks of the thread, and ends when the last has ended.
+/// Spawns each future as a task on `thread` and waits for all of them.
 pub(crate) async fn side_by_side<F: Future<Output = ()> + Send + 'static>(
     thread: &Thread,
     what: &'static str,
@@ -259,7 +264,7 @@ pub(crate) async fn side_by_side<F: Future<Output = ()> + Send + 'static>(
     each_on_its_own(what, all.map(|one| (thread.clone(), one))).await;
 }
 
-/// The same, each on the thread beside it.
+/// Spawns each future as a task on the thread it is paired with, and waits for all of them.
 pub(crate) async fn each_on_its_own<F: Future<Output = ()> + Send + 'static>(
     what: &'static str,
     all: impl Iterator<Item = (Thread, F)>,
@@ -274,11 +279,11 @@ pub(crate) async fn each_on_its_own<F: Future<Output = ()> + Send + 'static>(
         }));
     }
     drop(ended);
-    // Nothing is ever sent: this ends when the last task has.
+    // Nothing is ever sent. The loop ends when the last task drops its sender.
     while all_ended.recv().await.is_some() {}
 }
 
-/// The load of one run of clients that produce.
+/// The per-run state of a producer workload.
 pub(crate) struct Produces<A> {
     pub(crate) params: With<A>,
     pub(crate) kind: Content,
@@ -286,7 +291,7 @@ pub(crate) struct Produces<A> {
     pub(crate) written: Written,
 }
 
-/// A workload of clients that produce.
+/// Builds a producer workload from its parameters.
 pub(crate) fn produces<A: Settings>(params: With<A>) -> impl Workload
 where
     Produces<A>: Load,
@@ -301,14 +306,15 @@ where
     PerRun { clients, start }
 }
 
-/// What a record that is handed in now says of its time, in ms since 1970: the time of a clock that does not
-/// step, on some day. What a run records must not depend on the day on which it is made.
+/// Returns the timestamp of a record submitted at `now`, in ms since the Unix epoch. It is
+/// monotonic time added to a fixed date, so that a run's events do not depend on the real date.
 pub(crate) fn time_ms(now: Mono) -> i64 {
     SOME_DAY + (now.0 / 1_000_000) as i64
 }
 
 impl Common {
-    /// Why the producers tested nothing, if no record of theirs was acknowledged.
+    /// Returns the reason why the producers tested nothing, if none of their records was
+    /// acknowledged.
     pub(crate) fn untested(&self, written: &Written) -> Option<String> {
         let topic = &self.topic.0;
         let sent = written.partitions.load(Ordering::Relaxed) != 0;
@@ -322,7 +328,8 @@ impl Common {
         written.progress.is_stuck().then(|| format!("no record for the topic `{topic}` was {what}"))
     }
 
-    /// Notes the start of a producer's load, for [`Common::untested`] and for the topic's consumers.
+    /// Registers the start of a producer's workload, for [`Common::untested`] and for the topic's
+    /// consumers.
     pub(crate) fn declare(&self, client: &Client, written: &Written) {
         client.declare_topic(&self.topic.0);
         written.progress.start(client);
@@ -330,8 +337,8 @@ impl Common {
         written.too_few_brokers.store(too_few, Ordering::Relaxed);
     }
 
-    /// Reads back all that the load has written to, partitions side by side, each until nothing more has come
-    /// for a while. The first client does it for all.
+    /// Reads back all partitions that the workload wrote to, concurrently. Each read gives up after
+    /// `READ_BACK_TIMEOUT` without progress. Only the first client reads.
     pub(crate) async fn read_back(&self, client: &Client, written: &Written) {
         if client.index > 0 {
             return;
@@ -365,10 +372,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_contradicts_itself_is_refused() {
+    fn invalid_parameters_are_rejected() {
         let with = |key: &str, text: &str| {
             let mut common = Common::default();
-            common.set(key, text).expect("a good value");
+            common.set(key, text).expect("the value is valid");
             common
         };
         assert!(Common::default().validate().is_ok());
@@ -384,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parameters_of_a_load_are_one_flat_list_without_doubles() {
+    fn combined_parameters_have_no_duplicate_names() {
         for fields in [
             With::<crate::broker::kafka_async::Params>::fields(),
             With::<crate::broker::kafka_sync::Params>::fields(),

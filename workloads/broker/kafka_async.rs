@@ -1,13 +1,17 @@
-//! Clients that hand records to a producer at a rate, and wait for none: the producer collects them in
-//! batches, has a few requests under way on each connection, and sends again what failed. With rate 0 a
-//! client hands in as fast as its buffer allows, so that the brokers say how fast it is.
+//! Clients that submit records to a producer at a fixed rate without waiting for acknowledgements.
+//! The producer batches the records, keeps several requests in flight per connection, and retries
+//! failures. With `rate = 0` a client submits as fast as its buffer allows, so the brokers
+//! determine the throughput.
 //!
-//! Records come in bursts, every `tick`, as many as are due; a client that was held up by a full buffer
-//! makes up for it. What is drawn is keyed by client and burst. A batch that the plan leaves out is dropped
-//! when it would leave. At the end a client waits until all is over. Source: the second benchmark of the
-//! report `chronik_backpressure`, Kafka's producer-perf-test. What a batch costs its client is
-//! `client_encode`; with `interpreter` each record costs the thread that hands it in `interpreter_alone`,
-//! which is less than what it costs many threads that wait for each other.
+//! Every `tick`, a client submits all records that are due as one burst. A client that was blocked
+//! by a full buffer catches up. Random choices are keyed by client and burst. A batch that the plan
+//! skips is dropped at the time it would be sent. At the end a client flushes its producer.
+//!
+//! The client's CPU cost per batch is `client_encode`. With `interpreter`, each record also costs
+//! the submitting thread `interpreter_alone`, which is less than the cost when many threads contend
+//! for the lock.
+//!
+//! Source: the second benchmark of the report `chronik_backpressure`; Kafka's producer-perf-test.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,55 +25,58 @@ use crate::broker::kafka::{self, LEAST, Made, Partitioner, Produces, With};
 use crate::broker::kafka_records::{self, HEAD, number, writer};
 use crate::common::timing;
 
-/// Records of a burst where no rate says how many.
+/// The number of records per burst when `rate` is 0.
 const BURST: u64 = 64;
 
 host::settings! {
-    /// The parameters of `kafka_async` beside the common ones.
+    /// The parameters of `kafka_async`, in addition to the common ones.
     pub struct Params {
-        /// Records a second over all clients; 0: as fast as the buffers allow.
+        /// Records per second across all clients. 0 means as fast as the buffers allow.
         rate: u64 = "1000", "0..100000000";
-        /// Records over all clients; 0: as many as come until the load ends.
+        /// The total number of records across all clients. 0 means no limit until the load phase
+        /// ends.
         count: u64 = "0", "0..1000000000";
         /// The time between two bursts of records.
         tick: Duration = "1ms", "1us..10s";
-        /// The pause after each burst, where no rate says when the next is due.
+        /// The pause after each burst when `rate` is 0.
         think: Span = "0ns", "0ns..1h";
     }
 }
 
-pub const ABOUT: &str =
-    "Clients that hand records to a producer at a rate, which sends them to brokers in batches.";
+pub const ABOUT: &str = "Clients submit records at a fixed rate to a producer, which sends them to the brokers in \
+     batches.";
 
 pub fn make(params: With<Params>) -> Result<impl Workload, String> {
     params.common.validate()?;
     let most = params.common.sizes().1;
     if most > params.common.buffer_memory.0 {
-        return Err("buffer_memory must hold at least one value".into());
+        return Err("`buffer_memory` must hold at least one value".into());
     }
     Ok(kafka::produces(params))
 }
 
-/// How many records of one client are due, and when.
+/// The schedule on which one client submits its records.
 struct Pace {
-    /// Records a second over all clients, and how many those are.
+    /// Records per second across all clients.
     rate: u64,
     clients: u64,
     index: u64,
-    /// Of this client; none if there is no end.
+    /// The number of records for this client, or `None` if unlimited.
     count: Option<u64>,
     tick: Duration,
     began: Mono,
 }
 
 impl Pace {
-    /// Records of this client that are to have been handed in after so many bursts, and when that is.
+    /// Returns how many records this client must have submitted by the end of burst number `bursts`
+    /// (0-based), and when that burst is due.
     fn due(&self, bursts: u64) -> (u64, Mono) {
         let most = self.count.unwrap_or(u64::MAX);
         if self.rate == 0 {
             return ((bursts + 1).saturating_mul(BURST).min(most), self.began);
         }
-        // All clients' records are dealt out in turn, so that few are spread over the clients too.
+        // Records are assigned to clients round-robin, so that even a low rate is spread across
+        // them.
         let passed = u128::from(nanos(self.tick)) * u128::from(bursts + 1);
         let all = u64::try_from(passed * u128::from(self.rate) / 1_000_000_000).unwrap_or(u64::MAX);
         let own = (all + self.clients - 1 - self.index) / self.clients;
@@ -83,7 +90,7 @@ impl Pace {
 }
 
 impl Produces<Params> {
-    /// Hands in the records of a client, until it has no more.
+    /// Submits all of a client's records on schedule.
     async fn hand_in(&self, client: &Client, thread: &Thread, made: &Made) {
         let own = &self.params.own;
         let common = &self.params.common;
@@ -113,7 +120,7 @@ impl Produces<Params> {
         }
     }
 
-    /// Hands in the records of these numbers.
+    /// Submits the records whose numbers are in `records`.
     async fn burst(
         &self,
         (client, thread): (&Client, &Thread),
@@ -161,7 +168,8 @@ impl Load for Produces<Params> {
             let on = thread.clone();
             let to = made.clone();
             let (ended, over) = tokio::sync::oneshot::channel();
-            // A client's own work is done by a task of its thread, which it may have to hold.
+            // The client's application code runs as a task on its own thread, which it may need to
+            // occupy.
             let task = thread.spawn("load", async move {
                 work.hand_in(&its, &on, &to).await;
                 to.producer.flush().await;
@@ -190,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_that_of_all_clients_together() {
+    fn rate_is_the_total_across_clients() {
         let pace = |index| Pace {
             rate: 1_000,
             clients: 3,
@@ -207,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_with_a_count_ends() {
+    fn schedule_ends_after_count_records() {
         let tick = Duration::from_millis(1);
         for rate in [0, 10, 1_000_000] {
             let pace = Pace { rate, clients: 2, index: 1, count: Some(7), tick, began: Mono(0) };

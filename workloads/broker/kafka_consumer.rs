@@ -1,10 +1,10 @@
-//! Clients that read a topic while others write it, and record what they read. Each reads all partitions,
-//! from the first record or from the next that comes, in long polls. A client checks nothing: what it read
-//! and at which offset are facts for others.
+//! Clients that consume a topic while producers write to it. Each client long-polls all partitions,
+//! starting at the earliest or the latest offset. A client checks nothing. It emits the records it
+//! read and their offsets as events for the checks.
 //!
-//! It goes on until the load of the run ends, or until it has read nothing for a while. Nothing is drawn but
-//! when a client begins, and a plan that leaves operations out leaves reading alone. Left out: groups;
-//! committing how far it has come.
+//! A client runs until the load phase ends, or until it has read nothing for `quiet`. Only its
+//! start time is random, and a plan that skips operations does not affect reads. Not modelled:
+//! consumer groups and offset commits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,35 +22,36 @@ use crate::common::progress::Progress;
 use crate::common::timing;
 
 host::settings! {
-    /// Where a client begins.
+    /// Where in each partition a client starts to read.
     pub enum From { Start = "start", End = "end" }
 
     /// The parameters of `kafka_consumer`.
     pub struct Params {
-        /// How many clients there are; each reads everything.
+        /// The number of clients. Each one reads every record.
         clients: u64 = "1", "1..1000";
-        /// The topic. Who reads it first creates it as the brokers see fit.
+        /// The topic to read. If it does not exist, the first read creates it with the brokers'
+        /// defaults.
         topic: Text = "load", "";
-        /// So many of its partitions are read.
+        /// The number of partitions to read.
         partitions: u64 = "3", "1..64";
-        /// Where a client begins in each.
+        /// Where in each partition a client starts to read.
         from: From = "start";
-        /// How long a fetch waits for records.
+        /// The maximum time that a fetch waits for records.
         wait: Duration = "500ms", "0ns..1min";
-        /// The fewest bytes that it waits for.
+        /// The minimum number of bytes that a fetch waits for.
         min_bytes: Size = "1B", "1B..64MiB";
-        /// The most that it brings.
+        /// The maximum number of bytes that a fetch returns.
         max_bytes: Size = "1MiB", "1KiB..64MiB";
-        /// How long an answer may take beside that wait.
+        /// How long a client waits for a response, in addition to `wait`.
         request_timeout: Duration = "30s", "1ms..1h";
-        /// A client that has read nothing for so long stops; 0: it goes on.
+        /// A client stops after reading nothing for this long. With 0 it never stops early.
         quiet: Duration = "0ns", "0ns..1h";
-        /// Each client begins at a time drawn between zero and this.
+        /// Each client starts after a random delay of at most this duration.
         stagger: Duration = "20ms", "0ns..1h";
     }
 }
 
-pub const ABOUT: &str = "Clients that read a topic's partitions in order, while others write them.";
+pub const ABOUT: &str = "Clients read a topic's partitions in order while producers write to them.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     kafka::good_topic(&params.topic.0)?;

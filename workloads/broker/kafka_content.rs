@@ -1,6 +1,7 @@
-//! What records on brokers consist of: slices of pools that all runs of the process share, so that no value
-//! is made or copied before its batch is. Noise does not compress, a pattern does almost to nothing, lines of
-//! JSON as a log of events does. Left out: content that depends on the seed.
+//! The content of record values. Values are slices of pools that all runs in the process share, so
+//! nothing is allocated or copied until a batch is built. Random bytes do not compress, the pattern
+//! compresses to almost nothing, and JSON lines compress like an event log. Not modelled: content
+//! that depends on the seed.
 
 use std::sync::LazyLock;
 
@@ -9,14 +10,14 @@ use host::unit::Ratio;
 
 use crate::common::values::{self, Content};
 
-/// The length of the pool of lines, of which values are at most the longest part.
+/// The size of the JSON pool in bytes. Values are taken from at most this many bytes of any pool.
 const LINES: usize = 4 << 20;
-/// The longest content of a value.
+/// The maximum content length of a value, in bytes.
 pub(crate) const LONGEST: usize = 1 << 20;
 
 static JSON: LazyLock<Bytes> = LazyLock::new(|| lines(LINES).into());
 
-/// The pool of that kind.
+/// Returns the pool for a kind of content.
 pub(crate) fn pool(kind: Content) -> Bytes {
     match kind {
         Content::Random => values::POOL.clone(),
@@ -25,13 +26,13 @@ pub(crate) fn pool(kind: Content) -> Bytes {
     }
 }
 
-/// Where the content of a writer's record begins in its pool.
+/// Returns the offset in `pool` at which the content of a writer's record starts.
 pub(crate) fn starts_at(pool: &[u8], writer: u64, number: u64) -> usize {
     let room = pool.len().min(LINES) - LONGEST;
     (mixed(writer ^ mixed(number)) % room as u64) as usize
 }
 
-/// The step of splitmix64.
+/// One step of splitmix64.
 fn mixed(n: u64) -> u64 {
     let mut z = n.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -39,7 +40,7 @@ fn mixed(n: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// A log of events: names that recur, numbers that do not.
+/// Generates `len` bytes of a JSON event log, with recurring names and varying numbers.
 fn lines(len: usize) -> Vec<u8> {
     const ACTIONS: [&str; 5] = ["view", "click", "search", "purchase", "logout"];
     const PAGES: [&str; 6] = ["/", "/cart", "/search", "/item", "/account", "/help"];
@@ -72,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slice_of_the_longest_value_is_always_there() {
+    fn longest_value_always_fits_in_the_pool() {
         for kind in Content::ALL.iter().copied() {
             let pool = pool(kind);
             for number in 0..200 {
@@ -83,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_lines_of_json() {
+    fn json_pool_has_one_object_per_line() {
         let pool = pool(Content::Json);
         let text = std::str::from_utf8(&pool).expect("ASCII");
         let whole: Vec<&str> = text.lines().take(1_000).collect();

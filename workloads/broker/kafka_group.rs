@@ -1,10 +1,10 @@
-//! Consumers that read a topic together: each is given some of its partitions, works on what it reads, and
-//! commits how far it has come. They come one after the other, stay for a while, go, and come back; some
-//! take long for what they read, and some stand still for longer than their session lasts, so that the
-//! others go on without them and they come back to what is no longer theirs.
+//! A consumer group. Each member is assigned some of the topic's partitions, processes the records
+//! it reads, and commits its offsets. Members join one after another, stay for a while, leave and
+//! rejoin. Some process records slowly. Some stall for longer than the session timeout, so the
+//! group rebalances without them and they resume with a stale assignment.
 //!
-//! What is drawn is keyed by client and batch. After the blackout the first client asks how far the group
-//! has come. Left out: members that read different topics.
+//! Random choices are keyed by client and batch. After the final power loss, the first client
+//! fetches the group's committed offsets. Not modelled: members that subscribe to different topics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -23,72 +23,76 @@ use crate::common::per_run::PerRun;
 use crate::common::progress::Progress;
 use crate::common::timing;
 
-/// How long the first client asks after a blackout.
+/// The timeout for fetching the committed offsets after the final power loss.
 const UNREADABLE: Duration = Duration::from_secs(8);
 
 host::settings! {
-    /// How partitions change hands.
+    /// The rebalance protocol.
     pub enum Rebalance { Eager = "eager", Cooperative = "cooperative" }
-    /// Where a group begins that has committed nothing.
+    /// Where a group starts to read if it has no committed offset.
     pub enum From { Start = "start", End = "end" }
 
     /// The parameters of `kafka_group`.
     pub struct Params {
-        /// How many members there are.
+        /// The number of group members.
         clients: u64 = "3", "1..1000";
-        /// The group.
+        /// The group id.
         group: Text = "readers", "";
-        /// The topic. Somebody else has to create it.
+        /// The topic to read. This workload does not create it.
         topic: Text = "load", "";
-        /// So many partitions it has.
+        /// The number of partitions of the topic.
         partitions: u64 = "3", "1..1000";
-        /// Whether all let go of everything before a rebalance, or read on what they keep.
+        /// The rebalance protocol. With `eager`, members revoke all partitions before a rebalance.
+        /// With `cooperative`, they continue to read the partitions they keep.
         rebalance: Rebalance = "eager";
-        /// Whether members have names, under which they come back without a rebalance (KIP-345).
+        /// Whether members use static membership (KIP-345), which lets them rejoin without a
+        /// rebalance.
         named: bool = "off";
-        /// How long a member may be silent.
+        /// The session timeout: how long a member may go without a heartbeat.
         session: Duration = "45s", "1ms..1h";
-        /// How long it may take to join again.
+        /// How long a member may take to rejoin during a rebalance.
         rebalance_timeout: Duration = "5min", "1ms..1h";
-        /// How often it says that it is there.
+        /// The interval between a member's heartbeats.
         heartbeat: Duration = "3s", "1ms..1h";
-        /// How often it commits; 0: whenever it has done with records.
+        /// The interval between offset commits. With 0, a member commits each time it has processed
+        /// records.
         commit_every: Duration = "5s", "0ns..1h";
-        /// Where the group begins.
+        /// Where the group starts to read if it has no committed offset.
         from: From = "start";
-        /// How long a member works on what a fetch has brought.
+        /// How long a member takes to process the records of one fetch.
         work: Span = "0ns", "0ns..1h";
-        /// For which share of them it stands still instead, and cannot be heard,
+        /// The percentage of fetches on which a member stalls. A stalled member sends no
+        /// heartbeats.
         stalls: Ratio = "0%", "0%..100%";
-        /// and for how long.
+        /// How long a stall lasts.
         stall: Span = "1s", "0ns..1h";
-        /// How long a member stays before it leaves; 0: until the end.
+        /// How long a member stays in the group before it leaves. With 0 it stays until the end.
         stays: Span = "0ns", "0ns..1h";
-        /// Whether it says so when it leaves, or is just gone.
+        /// Whether a departing member sends LeaveGroup. If off, it disappears silently.
         leaves: bool = "on";
-        /// How long it is away then.
+        /// How long a member stays away before it rejoins.
         away: Span = "100ms", "0ns..1h";
-        /// From so long after the beginning of the load on, members neither leave nor stand still; 0: they
-        /// always do.
+        /// The time from the start of the load phase after which members no longer leave or stall.
+        /// With 0 they never stop doing so.
         calm_after: Duration = "0ns", "0ns..1d";
-        /// How long a fetch waits for records.
+        /// The maximum time that a fetch waits for records.
         wait: Duration = "100ms", "0ns..1min";
-        /// The most that it brings.
+        /// The maximum number of bytes that a fetch returns.
         max_bytes: Size = "1MiB", "1KiB..64MiB";
-        /// How long an answer may take beside that.
+        /// How long a member waits for a response, in addition to `wait`.
         request_timeout: Duration = "30s", "1ms..1h";
-        /// Each member begins at a time drawn between zero and this.
+        /// Each member starts after a random delay of at most this duration.
         stagger: Duration = "20ms", "0ns..1h";
     }
 }
 
 pub const ABOUT: &str =
-    "Consumers that read a topic as a group: they come, go, commit, and stand still.";
+    "Consumers read a topic as a group. Members join, leave, commit offsets and stall.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     kafka::good_topic(&params.topic.0)?;
     if params.heartbeat >= params.session {
-        return Err("heartbeat must be shorter than session".into());
+        return Err("`heartbeat` must be shorter than `session`".into());
     }
     let clients = params.clients;
     Ok(PerRun {
@@ -100,7 +104,7 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
 #[derive(Default)]
 struct KafkaGroup {
     params: Params,
-    /// How many partitions the topic has; 0 until a member finds it.
+    /// The topic's partition count, or 0 until a member has looked it up.
     partitions: AtomicU32,
     progress: Progress,
 }
@@ -124,13 +128,13 @@ impl KafkaGroup {
         }
     }
 
-    /// Whether members that began then have come to rest.
+    /// Whether `calm_after` has elapsed since `began`, so that members no longer leave or stall.
     fn is_calm(&self, client: &Client, began: Mono) -> bool {
         let after = self.params.calm_after;
         !after.is_zero() && client.host.now().since(began) > after
     }
 
-    /// How long a member takes for the batch of that number.
+    /// Samples the processing time and stall time for batch number `batch`.
     fn takes(&self, client: &Client, began: Mono, batch: u64) -> Takes {
         let mut rng = client.host.rng("group_work", batch);
         let works = timing::draw_span(self.params.work, &mut rng);
@@ -182,7 +186,7 @@ impl Load for KafkaGroup {
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
             let group: Arc<str> = self.params.group.0.as_str().into();
             let place = |partition| Place::new(&self.params.topic.0, partition);
-            // Members commit offsets for all partitions of the topic, whatever `partitions` says.
+            // Members commit offsets for all partitions of the topic, regardless of `partitions`.
             let partitions =
                 self.partitions.load(Ordering::Relaxed).max(self.params.partitions as u32);
             let places: Vec<Place> = (0..partitions).map(place).collect();

@@ -1,10 +1,10 @@
-//! Records of the loads on brokers, and the facts that are recorded of them.
+//! The record format of the broker workloads, and the events emitted for records.
 //!
-//! A record says who sent it and its number there, so whoever reads it knows it. The rest of its value is a
-//! slice of a pool; where the slice begins follows from writer and number, so a reader also knows what it
-//! must read, without anybody keeping it. A producer counts its records in each partition: those of a batch
-//! are consecutive, and a number holds the partition and the kind of content too. Several producers of a
-//! client are several writers.
+//! A value starts with a header that holds the writer id and the record number, so any reader can
+//! identify it. The rest is a slice of a pool, at an offset derived from the header. A reader can
+//! therefore verify the content without a stored copy. A producer numbers its records per
+//! partition, so the records of a batch are consecutive. The record number also encodes the
+//! partition and the kind of content. Each producer of a client is a separate writer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,41 +19,42 @@ use crate::broker::kafka_content::{pool, starts_at};
 use crate::common::progress::Progress;
 use crate::common::values::Content;
 
-/// Bytes of a value that say whose record it is.
+/// The length of a value's header, which holds the writer id and the record number.
 pub(crate) const HEAD: u64 = 16;
-/// Bits of a record's number below its partition, and below the kind of its content.
+/// The bit positions of the partition and of the content kind within a record number.
 const PARTITION_SHIFT: u32 = 40;
 const KIND_SHIFT: u32 = 60;
-/// Bits of a writer's number below that of the producer within its client.
+/// The bit position of the producer's index within a writer id.
 const PRODUCER_SHIFT: u32 = 32;
-/// What a record is recorded as whose value is not what was sent.
+/// The writer id reported for a record whose value is corrupt.
 const DAMAGED: u64 = u64::MAX;
 
-/// What the producers of a load have written to its topic. Clones share it.
+/// A shared handle to a workload's [`TopicWrites`].
 pub(crate) type Written = Arc<TopicWrites>;
 
-/// See [`Written`].
+/// Tracks the writes of a workload's producers to its topic.
 #[derive(Default)]
 pub(crate) struct TopicWrites {
-    /// The partitions to which a batch was sent, as bits.
+    /// A bitmask of the partitions to which a batch was sent.
     pub(crate) partitions: AtomicU64,
-    /// A success is an acknowledged batch.
+    /// Whether any batch was acknowledged.
     pub(crate) progress: Progress,
     /// Whether `replicas` exceeds the number of brokers, so that the topic cannot be created.
     pub(crate) too_few_brokers: AtomicBool,
 }
 
-/// Who is named in the records of a client's producer.
+/// Returns the writer id of one producer of a client.
 pub(crate) fn writer(client: u64, producer: u64) -> u64 {
     client | producer << PRODUCER_SHIFT
 }
 
-/// A record's number, from the kind of its content and from its number in its partition.
+/// Builds a record number from the content kind, the partition, and the sequence number within that
+/// partition.
 pub(crate) fn number(kind: Content, partition: u32, counted: u64) -> u64 {
     (kind as u64) << KIND_SHIFT | u64::from(partition) << PARTITION_SHIFT | counted
 }
 
-/// The first bytes of a value.
+/// Encodes a value's header.
 fn head(writer: u64, number: u64) -> [u8; HEAD as usize] {
     let mut head = [0; HEAD as usize];
     head[..8].copy_from_slice(&writer.to_be_bytes());
@@ -61,14 +62,14 @@ fn head(writer: u64, number: u64) -> [u8; HEAD as usize] {
     head
 }
 
-/// What a producer of a load records of its batches.
+/// Emits the events and client operations for one producer's batches.
 pub(crate) struct Voice {
     pub(crate) client: Client,
-    /// Which of the client's producers.
+    /// The index of this producer within its client.
     pub(crate) producer: u64,
-    /// How many it has.
+    /// The number of producers that the client has.
     pub(crate) producers: u64,
-    /// What the load has written to.
+    /// The writes of all producers of the workload.
     pub(crate) written: Written,
     pub(crate) kind: Content,
     pub(crate) acks: i16,
@@ -76,7 +77,7 @@ pub(crate) struct Voice {
 }
 
 impl Voice {
-    /// A batch's number as an operation of its client.
+    /// Returns the client operation id for batch number `batch`.
     fn op(&self, batch: u64) -> u64 {
         batch * self.producers + self.producer
     }
@@ -118,7 +119,7 @@ impl Witness for Voice {
 
     fn ended(&self, batch: &Batch<'_>, outcome: Outcome) {
         let Batch { place, count, attempts, .. } = *batch;
-        // A batch that expired in the queue is an operation that failed.
+        // A batch that expired in the queue counts as a failed operation.
         if attempts == 0 {
             if self.skips(batch.number) {
                 return self.skipped(batch);
@@ -158,7 +159,7 @@ impl Witness for Voice {
     }
 }
 
-/// Records of one writer that stand in a row.
+/// Consecutive records of one writer at consecutive offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Run {
     client: u64,
@@ -167,7 +168,7 @@ struct Run {
     offset: i64,
 }
 
-/// Whose record a value is, and its number; one that is not what was sent is nobody's.
+/// Returns the writer id and record number of a value, or `None` if the value is corrupt.
 fn recognise(value: &[u8]) -> Option<(u64, u64)> {
     let (head, content) = value.split_at_checked(HEAD as usize)?;
     let number = |at: usize| head[at..at + 8].try_into().ok().map(u64::from_be_bytes);
@@ -194,12 +195,13 @@ fn runs(records: &[(i64, Bytes)]) -> Vec<Run> {
     runs
 }
 
-/// Records that the application is about to hand `count` records to its producer.
+/// Emits an event that the application is about to submit `count` records to its producer.
 pub(crate) fn submit(client: &Client, count: u64) {
     client.host.emit(ProducerEvent::Submitted { count });
 }
 
-/// Records what a client reads.
+/// Emits an event for each run of fetched records. `is_read_back` is true after the final power
+/// loss.
 pub(crate) fn record(client: &Client, fetched: &Fetched<'_>, back: bool) {
     for Run { client: writer, first, count, offset } in runs(&fetched.records) {
         client.host.emit(RecordEvent::Read {
@@ -214,7 +216,7 @@ pub(crate) fn record(client: &Client, fetched: &Fetched<'_>, back: bool) {
     }
 }
 
-/// The value of a record: its head, and so many bytes of content.
+/// Returns a record's value as its header and `content` bytes from `pool`.
 pub(crate) fn value(
     pool: &[u8],
     writer: u64,
@@ -236,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_says_whose_it_is_unless_it_is_damaged() {
+    fn record_is_identified_unless_corrupt() {
         for kind in Content::ALL.iter().copied() {
             let number = number(kind, 63, 1 << 39);
             let writer = writer(7, 127);
@@ -252,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_a_partition_are_consecutive_and_of_no_other() {
+    fn record_numbers_are_consecutive_and_unique_per_partition() {
         let last = number(Content::Random, 1, (1 << PARTITION_SHIFT) - 1);
         assert_eq!(last + 1, number(Content::Random, 2, 0));
         assert_eq!(number(Content::Json, 0, 5) + 1, number(Content::Json, 0, 6));
@@ -260,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_in_a_row_is_one_run() {
+    fn consecutive_records_form_one_run() {
         let record = |writer, counted, offset| {
             (offset, bytes(Content::Random, writer, number(Content::Random, 0, counted), 4))
         };

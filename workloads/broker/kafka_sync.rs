@@ -1,15 +1,16 @@
-//! Clients with threads that send one record each, wait for its acknowledgement, and send the next: the
-//! closed loop of many a benchmark. How fast it is follows from the number of threads and the time that an
-//! acknowledgement takes, whatever the brokers could do.
+//! Closed-loop producers, as in many benchmarks. Each thread sends one record, waits for its
+//! acknowledgement, and sends the next. Throughput depends on the number of threads and the
+//! acknowledgement latency, not on the brokers' capacity.
 //!
-//! Every thread has a producer of its own, or all of a client share one, in whose batches records of many
-//! threads then meet. With `interpreter`, a thread needs the one lock of its process before it sends a record
-//! (work of kind `interpreter`, once for each); that is how threads in Python wait for each other. What
-//! follows the acknowledgement is counted there too. A record that comes to nothing is
-//! not sent by the thread again; the producer's own retries are in the parameters.
+//! Either each thread has its own producer, or a client's threads share one, which batches their
+//! records together. With `interpreter`, a thread must take its process's interpreter lock before
+//! it sends a record, as in Python. This is charged once per record as work of kind `interpreter`,
+//! which includes handling the acknowledgement. A thread does not resend a failed record. Only the
+//! producer retries, as its parameters specify.
 //!
-//! What is drawn is keyed by client and operation. Source: documents 001 (128 threads of kafka-python, a
-//! producer each) and 004 (128 tasks of librdkafka, one producer).
+//! Random choices are keyed by client and operation. Source: the reports `chronik_backpressure`
+//! (128 kafka-python threads with a producer each) and `chronik_releases` (128 librdkafka tasks
+//! with one producer).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,28 +24,30 @@ use crate::broker::kafka::{self, Partitioner, Produces, With};
 use crate::broker::kafka_records::{self, HEAD, number, writer};
 use crate::common::timing;
 
-/// What a thread waits whose record is left out of the plan: about as long as one would take.
+/// How long a thread waits when the plan skips its record: about the time that sending it would
+/// take.
 const LEFT_OUT: Duration = Duration::from_millis(1);
 
 host::settings! {
-    /// Whose a producer is.
+    /// Whether each thread has its own producer or shares one.
     pub enum Producers { Own = "own", Shared = "shared" }
 
-    /// The parameters of `kafka_sync` beside the common ones.
+    /// The parameters of `kafka_sync`, in addition to the common ones.
     pub struct Params {
-        /// Threads of each client.
+        /// The number of threads per client.
         threads: u64 = "128", "1..10000";
-        /// Whether each thread has a producer of its own, or all of a client share one.
+        /// Whether each thread has its own producer, or a client's threads share one.
         producers: Producers = "own";
-        /// Records over all clients; 0: as many as come until the load ends.
+        /// The total number of records across all clients. 0 means no limit until the load phase
+        /// ends.
         count: u64 = "0", "0..1000000000";
         /// The pause after each record.
         think: Span = "0ns", "0ns..1h";
     }
 }
 
-pub const ABOUT: &str =
-    "Threads that send one record to brokers and wait for its acknowledgement, then the next.";
+pub const ABOUT: &str = "Each thread sends one record to the brokers and waits for its acknowledgement before it \
+     sends the next.";
 
 pub fn make(params: With<Params>) -> Result<impl Workload, String> {
     params.common.validate()?;
@@ -57,16 +60,16 @@ struct Worker {
     client: Client,
     thread: Thread,
     producer: Arc<Producer>,
-    /// By partition, the producer's number for it.
+    /// The producer's lane index for each partition.
     lanes: Arc<Vec<usize>>,
     writer: u64,
-    /// Counted over all clients.
+    /// The index of this thread among the threads of all clients.
     index: u64,
-    /// Of how many.
+    /// The number of threads across all clients.
     of: u64,
 }
 
-/// One record as drawn.
+/// The randomly chosen properties of one record.
 struct Asked {
     partition: u64,
     content: u64,
@@ -86,7 +89,7 @@ impl Produces<Params> {
         Asked { partition, content, pause: timing::draw_span(self.params.own.think, rng) }
     }
 
-    /// How many producers a client has.
+    /// Returns the number of producers per client.
     fn producers(&self) -> u64 {
         if self.params.own.producers == Producers::Shared { 1 } else { self.params.own.threads }
     }

@@ -1,16 +1,19 @@
-//! A pool of Node.js workers on kafkajs: each is a thread with an event loop, a heap and a producer of its
-//! own, hands an array of records to `send`, awaits it, and does so again.
+//! A pool of Node.js workers that use kafkajs. Each worker is a thread with its own event loop,
+//! heap and producer. It repeatedly passes an array of records to `send` and awaits the result.
 //!
-//! kafkajs has no accumulator. A `send` is one request to each broker that leads some of its records, and
-//! leaves at once; `linger`, `batch_size` and `buffer_memory` do not exist there and change nothing. With
-//! `client = "accumulating"` they are honoured, as Java's producer does: workers hand records in and wait for
-//! none. While a worker encodes, its event loop reads no answer and starts no timer.
+//! kafkajs has no accumulator. A `send` immediately issues one request to each broker that leads
+//! one of its partitions, so `linger`, `batch_size` and `buffer_memory` have no effect. With
+//! `client = "accumulating"` they apply as in the Java producer, and workers submit records without
+//! waiting for acknowledgements. While a worker encodes, its event loop reads no responses and runs
+//! no timers.
 //!
-//! What V8 costs is charged for whole sends: `kafkajs_send`, `kafkajs_record` and `avro_record` (one byte for
-//! each record), collections of `v8`, and what V8's other threads do beside (`v8_helpers`). Failed batches
-//! are sent again after pauses that double. Left out: that kafkajs draws those up to a fifth longer or
-//! shorter, and repeats all partitions of a broker when one was refused. Source: kafkajs 2.2.4,
-//! `src/producer`, `src/network`, `src/retry`.
+//! V8's CPU cost is charged per `send`: `kafkajs_send`, `kafkajs_record` and `avro_record` (with
+//! one byte per record), the garbage collections of `v8`, and the work of V8's helper threads
+//! (`v8_helpers`). Failed batches are retried with exponential backoff.
+//!
+//! Not modelled: kafkajs adds up to 20% of jitter to the backoff in either direction, and resends
+//! all partitions of a broker if one was rejected. Source: kafkajs 2.2.4, `src/producer`,
+//! `src/network`, `src/retry`.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
@@ -32,79 +35,85 @@ use crate::broker::v8::{self, Heap};
 use crate::common::per_run::PerRun;
 use crate::common::values::Content;
 
-/// The most workers of a pool, and the threads that V8 has beside them for all.
+/// The maximum number of workers in a pool. They all share the V8 helper threads in `HELPERS`.
 const WORKERS: u64 = 64;
 const HELPERS: [&str; 4] = ["v8_1", "v8_2", "v8_3", "v8_4"];
 static NAMES: LazyLock<Vec<String>> =
     LazyLock::new(|| (1..=WORKERS).map(|n| format!("worker{n}")).collect());
-/// Records of a `send` whose objects fit into a processor's caches; each of more takes longer.
+/// The number of records per `send` whose objects fit in the CPU caches. In a larger `send`, each
+/// record costs more.
 const CACHED: u64 = 20_000;
-/// Records of the accumulating client between two looks at its event loop.
+/// The number of records that the accumulating client submits before it yields to its event loop.
 const PORTION: u64 = 1_000;
 
 host::settings! {
-    /// Whether the producer knows the batching options.
+    /// Whether the producer supports the batching options.
     pub enum Kind { Kafkajs = "kafkajs", Accumulating = "accumulating" }
     /// When a record's value is serialised.
     pub enum Serialised { Each = "each", Once = "once" }
 
     /// The parameters of `kafka_worker_pool`.
     pub struct Params {
-        /// Workers of the pool, which is one process on a host of its own.
+        /// The number of workers. The pool is one process on its own host.
         workers: u64 = "8", "1..64";
-        /// The topic; it is created with so many partitions and replicas.
+        /// The topic to write to. It is created with the given `partitions` and `replicas`.
         topic: Text = "load", "";
-        /// Its partitions.
+        /// The number of partitions of the topic.
         partitions: u64 = "32", "1..64";
-        /// Copies of each; 0: as many as the brokers give a new topic.
+        /// The topic's replication factor. 0 uses the brokers' default.
         replicas: u64 = "0", "0..16";
         /// The size of a value.
         value: Size = "37B", "16B..1MB";
-        /// Records of each `send`.
+        /// The number of records per `send`.
         records: u64 = "1000", "1..1000000";
-        /// How often each worker sends; 0: until the load ends.
+        /// The number of `send` calls per worker. 0 means no limit until the load phase ends.
         count: u64 = "0", "0..1000000000";
-        /// Sends of a worker that are not over; 0: it awaits none, and a timer starts them.
+        /// The maximum number of unfinished `send` calls per worker. With 0, a worker awaits none
+        /// of them and starts one every `timer`.
         under_way: u64 = "1", "0..100000";
-        /// The interval of that timer.
+        /// The interval between `send` calls when `under_way` is 0.
         timer: Duration = "1ms", "1ms..1h";
-        /// Whether values are serialised anew for each `send`, or once before.
+        /// Whether values are serialised for each `send`, or once in advance.
         serialised: Serialised = "once";
-        /// Whether the producer ignores the next three options, as kafkajs does, or honours them.
+        /// The client library. `kafkajs` ignores `linger`, `batch_size` and `buffer_memory`;
+        /// `accumulating` honours them.
         client: Kind = "kafkajs";
         /// How long a batch waits for more records.
         linger: Duration = "0ns", "0ns..10s";
-        /// The bytes of a batch, before compression.
+        /// The maximum size of a batch, before compression.
         batch_size: Size = "16KiB", "64B..1GiB";
-        /// Bytes of records that are not over, before a producer waits.
+        /// The maximum total size of buffered and in-flight records. A producer blocks when it is
+        /// reached.
         buffer_memory: Size = "32MiB", "1KiB..16GiB";
-        /// What an acknowledgement waits for: nothing, the leader, all in-sync replicas.
+        /// Which replicas must have a batch before it is acknowledged: none, the leader, or all
+        /// in-sync replicas.
         acks: Acks = "all";
-        /// How batches are compressed.
+        /// The compression codec for batches.
         compression: Choice = "none", "none|gzip|snappy|lz4|zstd";
-        /// Requests without an answer on a connection; 0: any number.
+        /// The maximum number of requests in flight on one connection. 0 means no limit.
         max_in_flight: u64 = "0", "0..1000000";
-        /// How often a batch is sent again.
+        /// The maximum number of retries per batch.
         retries: u64 = "5", "0..2147483647";
-        /// The first pause before that; each further one is twice as long, up to 30 s.
+        /// The pause before the first retry. It doubles with each retry, up to 30 s.
         retry_backoff: Duration = "300ms", "0ns..1min";
-        /// How long an answer may take before the connection is given up.
+        /// How long a producer waits for a response before it closes the connection.
         request_timeout: Duration = "30s", "1ms..1h";
     }
 }
 
-/// The longest pause before a retry, and what no option of kafkajs bounds.
+/// The maximum pause before a retry. `NO_TIMEOUT` is the delivery timeout, for which kafkajs has no
+/// option.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 const NEVER: Duration = Duration::from_secs(24 * 3600);
 
 pub const ABOUT: &str =
-    "Workers of Node.js that send arrays of records by kafkajs, one after another.";
+    "Node.js workers send arrays of records with kafkajs, one array after another.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let common = params.common();
     common.validate()?;
     if params.client == Kind::Accumulating && params.buffer_memory.0 < params.value.0 {
-        return Err("buffer_memory must hold at least one value".into());
+        return Err("`buffer_memory` must hold at least one value".into());
     }
     let start = move || {
         let params = params.clone();
@@ -115,7 +124,8 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
 }
 
 impl Params {
-    /// What it has in common with other loads on brokers. Values are lines of events, which compress.
+    /// Returns the parameters shared with the other broker workloads. Values are compressible JSON
+    /// lines.
     fn common(&self) -> Common {
         Common {
             topic: self.topic.clone(),
@@ -133,14 +143,14 @@ impl Params {
         }
     }
 
-    /// How the producer of a worker goes about it.
+    /// Returns the options of a worker's producer.
     fn options(&self, common: &Common) -> Options {
         let honoured = self.client == Kind::Accumulating;
         let pick = |option: u64, without: u64| if honoured { option } else { without };
         let in_flight = if self.max_in_flight == 0 { u64::MAX } else { self.max_in_flight };
         Options {
             linger: if honoured { self.linger } else { Duration::ZERO },
-            // A `send` is one batch for each partition, however large.
+            // A `send` makes one batch per partition, regardless of its size.
             batch_size: pick(self.batch_size.0, 1 << 40),
             buffer_memory: pick(self.buffer_memory.0, 1 << 40),
             request_max: 1 << 40,
@@ -151,7 +161,7 @@ impl Params {
     }
 }
 
-/// The load of one run.
+/// The per-run state of the workload.
 struct Pool {
     params: Params,
     common: Common,
@@ -159,21 +169,21 @@ struct Pool {
     values: Bytes,
 }
 
-/// One worker.
+/// One Node.js worker thread, with its producer and heap.
 struct Worker {
     load: Arc<Pool>,
     client: Client,
     thread: Thread,
-    /// One of V8's own threads.
+    /// The V8 helper thread that does this worker's background work.
     helper: Thread,
     made: Made,
     writer: u64,
     heap: Heap,
-    /// Records handed in.
+    /// Counts submitted records, to choose partitions round-robin.
     handed: u64,
 }
 
-/// The answers to one `send`.
+/// The pending outcomes of one `send`, one per batch.
 type Answers = Vec<Receiver<Outcome>>;
 
 impl Worker {
@@ -185,7 +195,8 @@ impl Worker {
         let mut sent = 0;
         while params.count == 0 || sent < params.count {
             if params.under_way == 0 {
-                // Node.js starts an interval anew when its callback begins, and makes up for none.
+                // Node.js restarts an interval timer when its callback starts, and does not catch
+                // up on missed ticks.
                 clock.sleep_until(due).await;
                 due = clock.now() + params.timer;
             }
@@ -206,14 +217,14 @@ impl Worker {
         self.made.producer.flush().await;
     }
 
-    /// One `send` of kafkajs. What is handed in leaves when all of it is encoded, for the producer's tasks
-    /// are on this thread too.
+    /// Performs one kafkajs `send`. Nothing is sent until all records are encoded, because the
+    /// producer's tasks run on this thread too.
     async fn send(&mut self) -> Answers {
         let records = self.load.params.records;
         kafka_records::submit(&self.client, records);
         let mut answers = Vec::new();
         for nth in 0..records {
-            // Whoever waits for the first record of a partition waits for its batch.
+            // Waiting for the first record of a partition waits for its whole batch.
             let first = nth < self.made.lanes.len() as u64;
             answers.extend(self.put(first).await);
         }
@@ -222,7 +233,8 @@ impl Worker {
         answers
     }
 
-    /// Records go to an accumulator, which sends them when a batch is full or has lingered.
+    /// Submits records to the accumulator, which sends a batch when it is full or `linger` has
+    /// elapsed.
     async fn hand_in(&mut self) {
         let records = self.load.params.records;
         for begin in (0..records).step_by(PORTION as usize) {
@@ -236,7 +248,8 @@ impl Worker {
         }
     }
 
-    /// What records cost this worker.
+    /// Charges this worker the CPU time for encoding `records` records, including garbage
+    /// collection.
     async fn encode(&mut self, records: u64) {
         let each = self.load.params.serialised == Serialised::Each;
         let encodes = if records > CACHED { "kafkajs_record_cold" } else { "kafkajs_record" };
@@ -259,7 +272,8 @@ impl Worker {
         }
     }
 
-    /// Hands one record in, and returns who hears of its batch, if that is wanted.
+    /// Submits one record. If `wants_outcome` is true, returns a receiver for the outcome of its
+    /// batch.
     async fn put(&mut self, heard: bool) -> Option<Receiver<Outcome>> {
         let load = &self.load;
         let made = &self.made;
@@ -281,7 +295,7 @@ impl Worker {
     }
 }
 
-/// Waits until all of a `send` is over, however it ended.
+/// Waits until every batch of a `send` has succeeded or failed.
 async fn answered(answers: Option<Answers>) {
     for answer in answers.into_iter().flatten() {
         let _ = answer.await;
@@ -289,7 +303,7 @@ async fn answered(answers: Option<Answers>) {
 }
 
 impl Pool {
-    /// What the process holds while every worker encodes a `send`.
+    /// Returns the process's memory use in bytes while every worker is encoding a `send`.
     fn memory(&self) -> u64 {
         let records = match self.params.client {
             Kind::Kafkajs => self.params.records * self.params.under_way.max(1),
@@ -358,11 +372,11 @@ mod tests {
         let mut params = Params::default();
         for (key, value) in [("linger", "25ms"), ("batch_size", "16MiB"), ("buffer_memory", "4GiB")]
         {
-            params.set(key, value).expect("a good value");
+            params.set(key, value).expect("the value is valid");
         }
         let without = format!("{:?}", options(&Params::default()));
         assert_eq!(format!("{:?}", options(&params)), without);
-        params.set("client", "accumulating").expect("a good value");
+        params.set("client", "accumulating").expect("the value is valid");
         let Options { linger, batch_size, buffer_memory, .. } = options(&params);
         assert_eq!(
             (linger, batch_size, buffer_memory),
@@ -371,12 +385,12 @@ mod tests {
     }
 
     #[test]
-    fn a_buffer_holds_a_value() {
+    fn buffer_must_hold_one_value() {
         let mut params = Params::default();
-        params.set("value", "1MB").expect("a good value");
-        params.set("buffer_memory", "1KiB").expect("a good value");
+        params.set("value", "1MB").expect("the value is valid");
+        params.set("buffer_memory", "1KiB").expect("the value is valid");
         assert!(make(params.clone()).is_ok(), "kafkajs has no buffer");
-        params.set("client", "accumulating").expect("a good value");
+        params.set("client", "accumulating").expect("the value is valid");
         assert!(make(params).is_err());
     }
 }

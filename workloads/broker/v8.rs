@@ -1,36 +1,39 @@
-//! The heap of one Node.js worker while kafkajs encodes records: how much lives, and which collections become
-//! due. Each worker is an isolate with a heap of its own, so a collection stops that worker alone.
+//! A model of one Node.js worker's heap while kafkajs encodes records: the live size, and the
+//! garbage collections that become due. Each worker is an isolate with its own heap, so a
+//! collection pauses only that worker.
 //!
-//! The young generation is collected each time a semi-space is full. A full collection is due when buffers
-//! outside of the heap have grown by V8's soft limit; kafkajs allocates one for each record. What a
-//! collection costs is the profile's (`v8_scavenge`, `v8_mark_compact`).
+//! The young generation is collected each time a semi-space is full. A full collection is due when
+//! off-heap buffers have grown by V8's soft limit. kafkajs allocates one such buffer per record.
+//! The profile sets the cost of a collection (`v8_scavenge`, `v8_mark_compact`).
 //!
-//! Left out: marking beside the program, which others' cores do (`v8_helpers`); heaps that grow because much
-//! survives. Source: `node --trace-gc` under kafkajs 2.2.4, Node.js 20, sends of 1,000 to 100,000 records of
-//! 37 bytes.
+//! Not modelled here: concurrent marking, which runs on other cores (`v8_helpers`), and heap growth
+//! when many objects survive. Source: `node --trace-gc` with kafkajs 2.2.4 on Node.js 20, for sends
+//! of 1,000 to 100,000 records of 37 bytes.
 
-/// What is freed when the young generation is full, and what kafkajs leaves there for each record.
+/// The bytes freed by one young-generation collection, and the garbage that kafkajs leaves per
+/// record.
 const YOUNG: u64 = 15_000_000;
 const GARBAGE: u64 = 9_000;
-/// By so much may buffers outside of the heap grow, and what they take for each record.
+/// The off-heap growth in bytes that triggers a full collection, and the off-heap bytes per record.
 const OUTSIDE: u64 = 64 << 20;
 const BUFFERS: u64 = 1_800;
-/// What lives in the heap of a worker that does nothing, and with each record of its `send`.
+/// The live heap bytes of an idle worker, and the additional live bytes per record of its `send`.
 const IDLE: u64 = 6_000_000;
 const ALIVE: u64 = 240;
-/// What a process of Node.js holds, what each worker adds, and each record that one is sending.
+/// The memory use of a Node.js process: the base, the addition per worker, and the addition per
+/// record being sent.
 pub(crate) const PROCESS: u64 = 55_000_000;
 pub(crate) const WORKER: u64 = 10_000_000;
 pub(crate) const RECORD: u64 = 1_000;
 
-/// What became due.
+/// The garbage collections that are due after encoding records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Due {
-    /// Collections of the young generation.
+    /// The number of young-generation collections.
     pub(crate) young: u64,
-    /// Full ones.
+    /// The number of full collections.
     pub(crate) full: u64,
-    /// Bytes that live through each of those.
+    /// The bytes that survive each full collection.
     pub(crate) live: u64,
 }
 
@@ -42,7 +45,8 @@ pub(crate) struct Heap {
 }
 
 impl Heap {
-    /// So many records are encoded, all of one `send`.
+    /// Accounts for encoding the `records` records of one `send`, and returns the collections that
+    /// are due.
     pub(crate) fn encode(&mut self, records: u64) -> Due {
         self.young += records * GARBAGE;
         self.outside += records * BUFFERS;
@@ -64,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn larger_sends_leave_more_alive() {
+    fn larger_sends_have_more_live_bytes() {
         let mut heap = Heap::default();
         let few = heap.encode(10_000);
         let many = heap.encode(100_000);
@@ -74,9 +78,9 @@ mod tests {
     }
 
     proptest! {
-        /// How records are cut into sends changes nothing but what lives.
+        /// The way records are split into sends affects only the live size.
         #[test]
-        fn collections_follow_the_records(sends in prop::collection::vec(1u64..50_000, 1..30)) {
+        fn collection_counts_depend_only_on_the_record_count(sends in prop::collection::vec(1u64..50_000, 1..30)) {
             let mut heap = Heap::default();
             let all = sends.iter().map(|n| heap.encode(*n)).fold((0, 0), |(young, full), due| {
                 (young + due.young, full + due.full)

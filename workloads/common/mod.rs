@@ -1,4 +1,4 @@
-//! Building blocks for the workloads of several subjects.
+//! Building blocks shared by the workloads of several directories.
 
 pub(crate) mod mutex;
 pub(crate) mod per_run;

@@ -1,13 +1,14 @@
-//! Whether any client of a load succeeded, for `Load::untested`. A load without a success has tested
-//! nothing, unless faults had an effect in the run: they starve single loads of a swarm now and then, and
-//! `min_acks` catches a run in which they starve all of them.
+//! Tracks whether any client of a workload succeeded, for `Load::untested`. A workload without a
+//! success has tested nothing. This is not reported if faults had an effect in the run, because
+//! they occasionally starve a single workload of a swarm. `min_acks` catches a run in which they
+//! starve all workloads.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use seed::workload::{Client, RunProbe};
 
-/// Shared by all clients of one load.
+/// Whether any operation of a workload has succeeded. All of its clients share one instance.
 #[derive(Default)]
 pub(crate) struct Progress {
     probe: OnceLock<RunProbe>,
@@ -15,12 +16,12 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// A client starts its load.
+    /// Records that a client has started.
     pub(crate) fn start(&self, client: &Client) {
         self.probe.get_or_init(|| client.probe());
     }
 
-    /// An operation has ended.
+    /// Records the outcome of an operation.
     pub(crate) fn note(&self, succeeded: bool) {
         if succeeded {
             self.succeeded.store(true, Ordering::Relaxed);
@@ -33,8 +34,9 @@ impl Progress {
         !self.succeeded.load(Ordering::Relaxed) && !starved
     }
 
-    /// For consumers, whose success is a record read: why they tested nothing, if so. The text has no
-    /// subject. Faults do not excuse a `topic` that no producer writes to.
+    /// Returns the reason why a workload's consumers tested nothing, if they read no record. The
+    /// caller prepends the subject of the sentence. A `topic` that no producer writes to is
+    /// reported even if faults had an effect.
     pub(crate) fn unread(&self, topic: &str) -> Option<String> {
         if self.succeeded.load(Ordering::Relaxed) {
             return None;

@@ -1,6 +1,7 @@
-//! The bytes that workloads write. Values are slices of pools that all runs of the process share, so a large
-//! value is never allocated or copied and does not depend on the seed. A compressible pool is a short repeating
-//! pattern with noise in between; the share of noise sets the compression ratio.
+//! The bytes that workloads write. Values are slices of pools that all runs in the process share,
+//! so a large value is never allocated or copied and does not depend on the seed. A compressible
+//! pool is a short repeating pattern mixed with random bytes. The fraction of random bytes sets the
+//! compression ratio.
 
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, Mutex};
@@ -10,27 +11,27 @@ use host::unit::{Ratio, Size};
 
 use crate::common::mutex::lock;
 
-/// Where values may begin in the pool.
+/// The number of offsets in a pool at which a value may start.
 pub(crate) const STARTS: usize = 4 << 20;
-/// The longest value.
+/// The maximum length of a value, in bytes.
 const LONGEST: usize = 16_000_000;
 
 host::settings! {
-    /// What values are made of: noise, a short pattern that repeats, or lines of JSON.
+    /// The content of values: random bytes, a short repeating pattern, or JSON lines.
     pub enum Content { Random = "random", Pattern = "pattern", Json = "json" }
 }
 
-/// The pool of noise.
+/// The pool of random bytes.
 pub(crate) static POOL: LazyLock<Bytes> = LazyLock::new(|| noise(STARTS + LONGEST).into());
 
-/// Bytes of a pool in which the wanted share is noise once.
+/// The block size of a pattern pool. Each block starts with its fraction of random bytes.
 const STRETCH: usize = 4096;
 const PATTERN: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
-/// Pools of patterns, by the share of noise in millionths.
+/// The pattern pools, keyed by their fraction of random bytes in parts per million.
 static PATTERNS: Mutex<BTreeMap<u32, Bytes>> = Mutex::new(BTreeMap::new());
 
-/// The pool of which values are slices.
+/// Returns the pool from which values are sliced.
 pub(crate) fn pool(content: Content, random_share: Ratio) -> Bytes {
     match content {
         Content::Pattern => {
@@ -41,10 +42,12 @@ pub(crate) fn pool(content: Content, random_share: Ratio) -> Bytes {
     }
 }
 
-/// A pattern with noise at the beginning of each stretch.
+/// Builds a pattern pool in which `ppm` parts per million are random bytes, placed at the start of
+/// each block.
 fn patterned(ppm: u32) -> Vec<u8> {
     let mut out: Vec<u8> = PATTERN.iter().copied().cycle().take(POOL.len()).collect();
-    // Noise that is due up to a position, so that a share of less than a byte per stretch adds up.
+    // Count random bytes cumulatively, so that a fraction of less than one byte per block still
+    // adds up.
     let due = |at: usize| at * ppm as usize / 1_000_000;
     for from in (0..out.len()).step_by(STRETCH) {
         let to = out.len().min(from + STRETCH);
@@ -54,7 +57,7 @@ fn patterned(ppm: u32) -> Vec<u8> {
     out
 }
 
-/// The same pseudo-random bytes at all times (splitmix64).
+/// Returns a fixed sequence of `len` pseudo-random bytes (splitmix64).
 fn noise(len: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(len + 8);
     let mut state = 0_u64;
@@ -69,13 +72,14 @@ fn noise(len: usize) -> Vec<u8> {
     out
 }
 
-/// The sizes of values that `value` and `value_max` stand for; with 0 as the greatest, all are
-/// alike.
+/// Returns the minimum and maximum value size. If `value_max` is 0, both are `value`.
 pub(crate) fn sizes(value: Size, value_max: Size) -> Result<(u64, u64), String> {
     match value_max.0 {
         0 => Ok((value.0, value.0)),
         most if most < value.0 => {
-            Err("value_max is smaller than value; give the least size as value".into())
+            Err("value_max is smaller than value; set `value` to the minimum size and \
+                 `value_max` to the maximum"
+                .into())
         }
         most => Ok((value.0, most)),
     }
@@ -86,13 +90,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_has_its_share_of_noise() {
+    fn pattern_has_the_requested_fraction_of_random_bytes() {
         for ppm in [0, 100, 7_000, 250_000, 1_000_000] {
             let made = patterned(ppm);
             let letters = PATTERN.iter().cycle();
             let others = made.iter().zip(letters).filter(|(a, b)| a != b).count();
             let noise = made.len() * ppm as usize / 1_000_000;
-            // A byte of noise is a letter of the pattern now and then.
+            // A random byte occasionally equals the pattern's letter.
             assert!((noise * 98 / 100..=noise).contains(&others), "{others} of {noise}");
         }
         let again = pool(Content::Pattern, Ratio(7_000));
@@ -101,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn sizes_that_run_backwards_are_refused() {
+    fn maximum_size_below_minimum_is_rejected() {
         assert_eq!(sizes(Size(5), Size(0)), Ok((5, 5)));
         assert_eq!(sizes(Size(5), Size(7)), Ok((5, 7)));
         assert!(sizes(Size(5), Size(4)).unwrap_err().contains("value_max is smaller"));
     }
 
     #[test]
-    fn the_noise_is_always_the_same() {
+    fn random_bytes_are_deterministic() {
         assert_eq!(noise(4), noise(9)[..4]);
         assert_eq!(noise(9).len(), 9);
         assert_eq!(noise(4), [0xaf, 0xcd, 0x1d, 0x7b]);

@@ -1,11 +1,11 @@
-//! One client that asks for nothing and waits for a leader that lasts: one after whom nobody else is
-//! elected for a while. Then the load is over, and with it the run of a scenario that studies one
-//! election, however long that took. Before that it may wait for deaths: for so many processes to have
-//! crashed or lost power.
+//! A single client that sends no requests and waits for a stable leader: an election that no other
+//! election follows within `lasts`. The load phase then ends, so a scenario that studies one
+//! election runs for as long as that election takes. The client can first wait for `deaths`
+//! processes to crash or lose power.
 //!
-//! It watches what the nodes and their machines record, as the triggers of a plan do, and no node can
-//! tell that it is there. What it waited for counts as one operation that was done. Left out: whether
-//! it is the leader that was hoped for.
+//! It observes the events of nodes and hosts, as a plan's triggers do, and is invisible to the
+//! nodes. The wait counts as one successful operation. Not checked: whether the expected node was
+//! elected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,23 +16,23 @@ use seed::workload::{Client, ClientFuture, Load, Workload};
 
 use crate::common::per_run::PerRun;
 
-/// What ends a process, by the words of events.
+/// The names of the events that end a process.
 const DEATHS: [&str; 2] = ["crashed", "power_lost"];
-/// What says that somebody leads.
+/// The name of the event that reports a new leader.
 const ELECTED: [&str; 1] = ["leader_elected"];
 
 host::settings! {
     /// The parameters of `await_leader`.
     pub struct Params {
-        /// How many processes have to die first.
+        /// The number of crashes or power losses to wait for first.
         deaths: u64 = "0", "0..64";
-        /// For how long nobody else may be elected after the leader.
+        /// How long after an election no other may occur, for the leader to count as stable.
         lasts: Duration = "400ms", "0ns..1h";
     }
 }
 
-pub const ABOUT: &str = "Asks for nothing: the load is over when so many processes have died, \
-                         somebody has been elected since, and nobody else for a while.";
+pub const ABOUT: &str = "Sends no requests. Ends the load phase once `deaths` processes have died and a leader \
+     elected after that has remained for `lasts`.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let start = move || AwaitLeader { params: params.clone(), ..AwaitLeader::default() };
@@ -42,9 +42,9 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
 #[derive(Default)]
 struct AwaitLeader {
     params: Params,
-    /// The deaths seen so far.
+    /// The number of crashes and power losses seen so far.
     deaths: AtomicU64,
-    /// Whether a leader was elected after them.
+    /// Whether a leader was elected after the required number of `deaths`.
     elected: AtomicBool,
 }
 

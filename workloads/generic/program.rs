@@ -1,9 +1,10 @@
-//! Clients that are programs: a script, a test, a tool. Each client's host runs the command repeatedly during
-//! the load, and again after the final fault until it succeeds. `WAVETANK_PHASE` says which: `load` or
-//! `after`. Each run of the command counts as one operation, whose outcome is its exit code.
+//! Clients that are programs, such as a script, a test or a tool. Each client's host runs the
+//! command repeatedly during the load phase, and again after the final fault until it succeeds.
+//! `WAVETANK_PHASE` holds the phase: `load` or `after`. Each run of the command counts as one
+//! operation, whose outcome is its exit code.
 //!
-//! Lines of output that are operations (`line`) make up the client's history (`transcript`), which the checks
-//! judge. Other lines go to the timeline.
+//! Output lines that describe operations (see `line`) form the client's history (see `transcript`),
+//! which the checks verify. Other lines go to the timeline.
 
 mod line;
 mod transcript;
@@ -25,21 +26,21 @@ use crate::generic::reporter::Reporter;
 use transcript::Transcript;
 
 host::settings! {
-    /// What runs on the hosts of the cluster.
+    /// The kind of software on the cluster's hosts.
     pub enum Cluster { Programs = "programs", Nodes = "nodes" }
 
     /// The parameters of `program`.
     pub struct Params {
-        /// The command. `{hosts}` and `{hosts:PORT}` are the cluster's hosts.
+        /// The command to run. `{hosts}` and `{hosts:PORT}` expand to the cluster's hosts.
         run: Text = "";
-        /// How many clients run it at the same time.
+        /// The number of clients that run the command concurrently.
         clients: u64 = "1", "1..1000";
-        /// How often each of them runs it.
+        /// The number of times that each client runs the command.
         count: u64 = "10", "1..1000000";
-        /// What runs on the cluster's hosts: programs as well, or nodes of this project, whose own network
-        /// layer says how long each message is.
+        /// The kind of software on the cluster's hosts: `programs`, or Wavetank's built-in `nodes`,
+        /// whose network layer frames each message with its length.
         cluster: Cluster = "programs";
-        /// The time from the start of the load to the first run. Faults are already active.
+        /// The time from the start of the load phase to the first run. Faults are already active.
         delay: Duration = "0ns", "0ns..1h";
         /// The pause after each run.
         think: Span = "10ms..50ms", "0ns..1h";
@@ -48,7 +49,7 @@ host::settings! {
     }
 }
 
-/// The kind of operation that stands for a whole command.
+/// The operation kind for one whole run of the command.
 const RUN: &str = "run";
 /// The pause before a failed read-back is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -67,7 +68,7 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
 
 struct Command {
     params: Params,
-    /// How often each client has started its command during the load.
+    /// The number of times that each client has started its command during the load phase.
     load_runs: Mutex<BTreeMap<u64, u64>>,
 }
 
@@ -78,7 +79,8 @@ enum Phase {
 }
 
 impl Command {
-    /// Runs the command once and returns its exit code, or `None` if the simulator cannot run it to its end.
+    /// Runs the command once and returns its exit code, or `None` if the simulator cannot run it to
+    /// completion.
     async fn run(&self, client: &Client, phase: Phase, op: u64) -> Option<i32> {
         let reporter = Reporter::start(client, phase == Phase::After);
         if phase == Phase::Load {
@@ -122,7 +124,8 @@ impl Command {
     }
 }
 
-/// The id of a run. Its operations get the ids that follow, of which each run has a million.
+/// Returns the operation id of a run of the command. The operations it prints get the following
+/// ids, with a million reserved per run.
 fn first_op(client: &Client, run: u64) -> u64 {
     (client.number << 32) | (run * 1_000_000)
 }

@@ -1,8 +1,8 @@
-//! Records the operations of a client that talks to a program. Built-in clients and client programs share
-//! it, so the same checks judge both.
+//! Records the operations of a client of a program. Built-in clients and client programs share this
+//! module, so the same checks apply to both.
 //!
-//! Each operation becomes a [`HistoryEvent`] for the checks. During the load it also becomes a client event,
-//! which metrics count and triggers can wait for.
+//! Each operation becomes a [`HistoryEvent`] for the checks. During the load phase it also becomes
+//! a client event, which metrics count and triggers can wait for.
 
 use std::sync::Arc;
 
@@ -48,14 +48,14 @@ impl Reporter {
         self.count_completion(id, kind);
     }
 
-    /// Records an operation of which only the completion is known.
+    /// Records an operation whose invocation time is unknown.
     pub(crate) fn report(&self, id: u64, request: Request, kind: Kind, output: Datum) {
         self.count_invocation(id, &request);
         self.client.host.emit(HistoryEvent::Reported { request: Arc::new(request), kind, output });
         self.count_completion(id, kind);
     }
 
-    /// Records a line that looks like an operation and cannot be used as one.
+    /// Records a line that looks like an operation but is invalid.
     pub(crate) fn reject(&self, line: String, why: String) {
         self.client.host.emit(ProgramEvent::Untold { why: why.clone() });
         self.client.host.emit(HistoryEvent::Rejected { line, why });

@@ -1,8 +1,8 @@
-//! How a client talks to a service that is not ours: a few protocols in which a value can be put under a
-//! key and got again. A protocol is pure: a request becomes bytes, and bytes become an answer once there
-//! are enough.
+//! Minimal put/get clients for third-party services that use the Redis, memcached or HTTP protocol.
+//! The codecs do no I/O. They encode a request as bytes, and decode a response once enough bytes
+//! have arrived.
 //!
-//! The line to a service carries bytes of any length; its requests go one after another.
+//! A connection is a byte stream with one request in flight at a time.
 
 use std::time::Duration;
 
@@ -11,23 +11,23 @@ use host::{Addr, Class, Host, Receiver, Sender, Style};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
 
-/// How long a connection request waits for its answer before the next attempt.
+/// The timeout of one connection attempt.
 const DIAL: Duration = Duration::from_millis(500);
 
-/// What a service said.
+/// A service's decoded response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// It has done it.
+    /// The request succeeded.
     Done,
-    /// What stands under the key; `None`: nothing.
+    /// The key's value, or `None` if the key does not exist.
     Found(Option<String>),
-    /// It refuses, and why.
+    /// The service rejected the request with this message.
     Refused(String),
-    /// It failed, and may have done it or not.
+    /// The service reported an error, and the request may or may not have taken effect.
     Unclear,
 }
 
-/// What is asked.
+/// A request to a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request<'a> {
     Put { key: &'a str, value: &'a str },
@@ -35,15 +35,15 @@ pub(crate) enum Request<'a> {
 }
 
 host::settings! {
-    /// A protocol.
+    /// The wire protocol of a service.
     pub enum Protocol { Redis = "redis", Memcached = "memcached", Http = "http" }
 }
 
-/// What came of looking for an answer: it and its length, or that there is not enough yet.
+/// The result of decoding: a response and its length in bytes, or `None` if more bytes are needed.
 type Read = Result<Option<(Answer, usize)>, String>;
 
 impl Protocol {
-    /// The bytes of a request.
+    /// Encodes a request.
     pub(crate) fn write(self, request: Request<'_>) -> Vec<u8> {
         match self {
             Protocol::Redis => redis(request),
@@ -67,7 +67,7 @@ impl Protocol {
         }
     }
 
-    /// Whether the service ends the connection behind this answer. Source: RFC 9112, 9.3.
+    /// Whether the service closes the connection after this response. Source: RFC 9112, 9.3.
     fn ends(self, answer: &[u8]) -> bool {
         let mut headers = [httparse::EMPTY_HEADER; 64];
         let mut response = httparse::Response::new(&mut headers);
@@ -80,7 +80,8 @@ impl Protocol {
         says(b"close") || (response.version == Some(0) && !says(b"keep-alive"))
     }
 
-    /// The answer at the beginning of what has arrived.
+    /// Decodes the response at the start of `bytes`. `is_get` is true if the request was a get, and
+    /// `closed` if the peer has closed the connection.
     pub(crate) fn read(self, bytes: &[u8], gets: bool, closed: bool) -> Read {
         match self {
             Protocol::Redis => read_redis(bytes, gets),
@@ -99,7 +100,7 @@ fn redis(request: Request<'_>) -> Vec<u8> {
         OwnedFrame::Array(words.into_iter().map(|w| OwnedFrame::BulkString(w.into())).collect());
     let mut out = vec![0; frame.encode_len(false)];
     redis_protocol::resp2::encode::encode(&mut out, &frame, false)
-        .expect("it has the room that it needs");
+        .expect("the buffer has the encoded length");
     out
 }
 
@@ -141,7 +142,8 @@ fn read_memcached(bytes: &[u8]) -> Read {
     }
 }
 
-/// A body has a length, comes in pieces, or ends with the connection. Source: RFC 9112, 6.3.
+/// Decodes an HTTP response. Its body has a `Content-Length`, is chunked, or ends when the
+/// connection closes. Source: RFC 9112, 6.3.
 fn read_http(bytes: &[u8], gets: bool, closed: bool) -> Read {
     let mut headers = [httparse::EMPTY_HEADER; 64];
     let mut response = httparse::Response::new(&mut headers);
@@ -177,7 +179,8 @@ fn read_http(bytes: &[u8], gets: bool, closed: bool) -> Read {
     Ok(Some((answer, end)))
 }
 
-/// A body in pieces, each behind its length; and how many bytes that took.
+/// Decodes a chunked body. Returns the body and the number of bytes consumed, or `None` if it is
+/// incomplete.
 fn pieces(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, String> {
     let mut body = Vec::new();
     let mut at = 0;
@@ -207,7 +210,7 @@ pub(crate) struct Line {
     receiver: Receiver,
     protocol: Protocol,
     arrived: BytesMut,
-    /// The service takes no more requests on it.
+    /// Whether the service accepts no more requests on this connection.
     pub(crate) over: bool,
 }
 
@@ -218,8 +221,8 @@ impl Line {
         Some(Line { sender, receiver, protocol, arrived: BytesMut::new(), over: false })
     }
 
-    /// Asks, and waits for the answer. An error: the line is of no more use; its text says why, if that is
-    /// more than that the connection broke.
+    /// Sends a request and waits for its response. After an error the connection is unusable. The
+    /// error text is empty if the connection merely broke.
     pub(crate) async fn ask(&mut self, request: Request<'_>) -> Result<Answer, String> {
         let gone = |_| String::new();
         let bytes = self.protocol.write(request);
@@ -247,7 +250,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// What the service would say to a `get`.
+    /// Returns the bytes of a response to a `get` that finds `value`.
     fn found(protocol: Protocol, value: &str) -> Vec<u8> {
         let len = value.len();
         let text = match protocol {
@@ -260,7 +263,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_answer_is_read_once_it_is_whole(value in "[ -~]{0,40}", cut in 0usize..200) {
+        fn response_is_decoded_only_when_complete(value in "[ -~]{0,40}", cut in 0usize..200) {
             for protocol in Protocol::ALL.iter().copied() {
                 let bytes = found(protocol, &value);
                 let whole = (Answer::Found(Some(value.clone())), bytes.len());
@@ -272,7 +275,7 @@ mod tests {
         }
 
         #[test]
-        fn whatever_arrives_is_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             for protocol in Protocol::ALL.iter().copied() {
                 if let Ok(Some((_, len))) = protocol.read(&bytes, true, false) {
                     prop_assert!(len <= bytes.len());
@@ -282,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_ends_as_it_says() {
+    fn http_headers_determine_the_end_of_the_body() {
         let read = |text: &str, closed| Protocol::Http.read(text.as_bytes(), true, closed);
         let found = |text: &str, len| Ok(Some((Answer::Found(Some(text.into())), len)));
         let pieces =
@@ -299,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_and_no_are_told_apart() {
+    fn missing_key_differs_from_rejection() {
         let none = Ok(Some((Answer::Found(None), 5)));
         assert_eq!(Protocol::Redis.read(b"$-1\r\n", true, false), none);
         assert_eq!(Protocol::Memcached.read(b"END\r\n", true, false), none);

@@ -1,8 +1,8 @@
-//! Built-in clients for a service that is not ours. They write and read keys in a protocol that the service
-//! speaks, and read every key back after the final fault. Each key has one writer and each value is unique.
+//! Built-in clients for a third-party service. They write and read keys in the service's protocol,
+//! and read every key back after the final fault. Each key has one writer and each value is unique.
 //!
-//! A request that was sent and not answered may have taken effect: it is recorded as `info` and is not
-//! retried. A refusal means that nothing was done.
+//! A request that got no response may have taken effect. It is recorded as `info` and is not
+//! retried. A rejected request had no effect.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,23 +24,24 @@ use crate::generic::wire::{Answer, Line, Protocol, Request};
 host::settings! {
     /// The parameters of `wire_put`.
     pub struct Params {
-        /// What the service speaks. HTTP: `PUT /KEY` with the value as body, and `GET /KEY`.
+        /// The service's protocol. `http` uses `PUT /KEY` with the value as the body, and
+        /// `GET /KEY`.
         protocol: Protocol = "redis";
-        /// Its port.
+        /// The service's port.
         port: u64 = "6379", "1..65535";
-        /// The host that is written to, and read from during the load.
+        /// The host that receives all writes, and the reads of the load phase.
         to: Text = "n1";
-        /// The host that is read from after the final fault; empty: the one that was written to.
+        /// The host to read from after the final fault. If empty, `to` is used.
         from: Text = "";
-        /// How many clients put at the same time, each one value after another.
+        /// The number of concurrent clients. Each puts one value at a time.
         clients: u64 = "4", "1..1000";
-        /// Puts over all clients.
+        /// The total number of puts across all clients.
         count: u64 = "400", "1..100000000";
-        /// Keys of each client.
+        /// The number of keys per client.
         keys: u64 = "10", "1..1000000";
-        /// The share of puts that are followed by a read of any client's key.
+        /// The percentage of puts that are followed by a read of any client's key.
         reads: Ratio = "25%";
-        /// The time from the start of the load to the first put. Faults are already active.
+        /// The time from the start of the load phase to the first put. Faults are already active.
         delay: Duration = "0ns", "0ns..1h";
         /// The pause after each put.
         think: Span = "1ms..20ms", "0ns..1h";
@@ -49,12 +50,12 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str =
-    "Clients write and read keys of any service, and read them back after the final fault.";
+pub const ABOUT: &str = "Clients write and read keys of a Redis, memcached or HTTP service, and read them back after \
+     the final fault.";
 
 /// The pause before a client connects again, or retries a read-back.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// The least time that a service gets to recover before a key counts as unreadable.
+/// The minimum time that a service gets to recover before a key counts as unreadable.
 const RECOVERY_MIN: Duration = Duration::from_secs(30);
 /// A client reports at most `REASONS_MAX` distinct errors, of at most `REASON_CHARS_MAX` characters.
 const REASONS_MAX: usize = 5;
@@ -70,16 +71,17 @@ struct WirePut {
     params: Params,
 }
 
-/// What became of a request.
+/// The outcome of sending a request.
 enum Reply {
     Answer(Answer),
-    /// It was sent and no answer came.
+    /// The request was sent, but no response arrived.
     Lost,
-    /// It was never sent, because no connection could be made.
+    /// The request was never sent, because the client could not connect.
     Unsent,
 }
 
-/// One client's connection to a host, which is reopened when it breaks, and its history.
+/// One client's connection to a host, and the reporter for its operations. It reconnects after a
+/// failure.
 struct Connection {
     client: Client,
     reporter: Reporter,
@@ -167,14 +169,15 @@ impl Connection {
         self.line.take()
     }
 
-    /// Explains a failure without an answer. Once the service has answered, faults are the likelier cause.
+    /// Reports a request that got no response. Does nothing once the service has responded, because
+    /// faults are then the likelier cause.
     fn explain_silence(&mut self, what: &str) {
         if !self.has_been_answered {
             self.explain(&format!("{what} {} (protocol {})", self.to, self.protocol.word()));
         }
     }
 
-    /// Puts into the timeline why the service does not serve this client.
+    /// Adds the reason why the service does not serve this client to the timeline.
     fn explain(&mut self, why: &str) {
         let why: String =
             why.lines().next().unwrap_or_default().chars().take(REASON_CHARS_MAX).collect();
@@ -188,7 +191,7 @@ fn text(text: &str) -> Datum {
     Datum::Text(text.to_string())
 }
 
-/// The name of a key of the client with this number, which is counted from 0.
+/// Returns the name of key number `index` of a client. `client` is 0-based.
 fn key(client: u64, index: u64) -> String {
     format!("c{}-{index}", client + 1)
 }
@@ -232,7 +235,7 @@ impl Load for WirePut {
             let deadline = clock.now() + self.read_back_timeout();
             for index in 0..params.keys {
                 let key = key(client.number, index);
-                // A service that is still starting refuses, or does not listen yet.
+                // A service that is still starting rejects requests, or is not listening yet.
                 while !connection.get(index, &key).await {
                     if clock.now() >= deadline {
                         return client.read_back_failed(&key);

@@ -1,20 +1,21 @@
-//! A client that loads a table as fast as it is allowed to: rows gather in pages, one for each partition,
-//! and a full page goes to its partition's primary. It asks for more rows while fewer are on their way than
-//! page x operations x partitions, so the slower of the two sets the pace: the cluster, or its own work on
-//! each row.
+//! A client that bulk-loads a table as fast as backpressure allows. Rows are buffered in one page
+//! per partition, and a full page is sent as a batch to the partition's primary. The client
+//! requests more rows while fewer than `page` x `operations` x partitions are in flight. Throughput
+//! is therefore limited by the cluster or by the client's own work per row, whichever is slower.
 //!
-//! What the setting "parallel operations" is said to do and what the client does are two things: batches of
-//! one partition go one after another, whatever it says, and more of it makes a longer queue in the client
-//! (`order = "chained"`); `parallel` sends so many at a time. Rows come when they are asked for, or through
-//! a buffer of 256 between two threads, which wake each other each time it is full and empty.
+//! The real client's "parallel operations" setting does not work as documented. The batches of one
+//! partition are always sent sequentially, and a higher value only lengthens the client's queue
+//! (`order = "chained"`). With `order = "parallel"`, `operations` batches are sent concurrently.
+//! Rows are produced on demand, or pass through a 256-row buffer between two threads that wake each
+//! other whenever it is full or empty.
 //!
-//! A batch that the cluster refuses is handed in anew; that of the report `datastreamer` ended its stream
-//! then (`refused = "ends"`), and sent again only what nobody had answered. If nobody can say what became
-//! of a batch, however often it was sent, the client gives up and reads what is there.
+//! A batch that the cluster rejects is resubmitted. The client in the report `datastreamer` ended
+//! its stream instead (`refused = "ends"`), and retried only batches that got no response. If a
+//! batch's outcome is still unknown after all retries, the client gives up and reads the table.
 //!
-//! Nothing is drawn: rows are a function of their number. A batch that the plan leaves out is never sent.
-//! Left out: more than one client, rows that are changed. Source: GridGain's `StreamerSubscriber`; Java's
-//! `SubmissionPublisher`.
+//! Nothing is random: a row is a function of its number. A batch that the plan skips is never sent.
+//! Not modelled: multiple clients, and updates of rows. Source: GridGain's `StreamerSubscriber`;
+//! Java's `SubmissionPublisher`.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,86 +34,96 @@ use tokio::sync::Notify;
 use crate::common::mutex::lock;
 use crate::common::per_run::PerRun;
 
-/// Rows that are produced at a time, and the buffer of a publisher that blocks.
+/// The number of rows produced at a time, which is also the buffer size of the blocking publisher.
 const PORTION: u64 = 256;
 
 host::settings! {
-    /// Whether batches of a partition follow one another.
+    /// Whether the batches of a partition are sent sequentially or concurrently.
     pub enum Order { Chained = "chained", Parallel = "parallel" }
-    /// Who makes rows.
+    /// How rows are produced.
     pub enum Publisher { Demand = "demand", Blocking = "blocking" }
-    /// To whom the client talks.
+    /// Which nodes the client connects to.
     pub enum Connections { All = "all", One = "one" }
     /// When the table gets its second index.
     pub enum Index { Before = "before", After = "after", Never = "never" }
-    /// Whether rows are written out.
+    /// Whether the bytes of rows are materialised.
     pub enum Contents { Derived = "derived", Written = "written" }
-    /// What becomes of what the cluster refuses.
+    /// How the client handles a batch that the cluster rejects.
     pub enum Refused { Again = "again", Ends = "ends" }
 
     /// The parameters of `data_streamer`.
     pub struct Params {
-        /// Rows of the table.
+        /// The number of rows to load.
         rows: u64 = "100000", "1..10000000000";
-        /// Rows of a batch (pageSize).
+        /// The number of rows per batch (`pageSize`).
         page: u64 = "1000", "1..25000";
-        /// Bytes of a row on the wire, in the log and on pages; the work on it is that on a row of 1100B.
+        /// The size of a row on the wire, in the log and in pages. The CPU cost is always that of a
+        /// 1100B row.
         row: Size = "1100B", "64B..16KB";
-        /// Batches of a partition that may be under way (perPartitionParallelOperations).
+        /// The maximum number of outstanding batches per partition
+        /// (`perPartitionParallelOperations`).
         operations: u64 = "1", "1..1000";
-        /// Whether batches of a partition follow one another, or go side by side.
+        /// Whether the batches of a partition are sent sequentially (`chained`) or concurrently
+        /// (`parallel`).
         order: Order = "chained";
-        /// Rows are made when they are asked for, or by a thread that blocks when 256 wait.
+        /// Whether rows are produced on demand, or by a thread that blocks when 256 rows are
+        /// waiting.
         publisher: Publisher = "demand";
-        /// Parts of the load; each begins when all of the one before is done.
+        /// The number of parts that the rows are split into. Each part starts when the previous one
+        /// is complete.
         parts: u64 = "1", "1..100000";
-        /// The client talks to every node, or to one that passes on what others have to do.
+        /// Whether the client connects to every node, or to one node that forwards requests to the
+        /// others.
         connections: Connections = "all";
-        /// When the table gets its index over the random column.
+        /// When the index on the random column is built, relative to loading the rows.
         index: Index = "before";
-        /// A page that is not full leaves after so long.
+        /// How long a partly filled page waits before it is sent.
         auto_flush: Duration = "1s", "1ms..1h";
-        /// Rows are written out, or stood for by as many zeroes.
+        /// Whether rows have their real bytes (`written`), or are replaced by the same number of
+        /// zeroes (`derived`).
         contents: Contents = "derived";
-        /// What the cluster refuses, because a partition has no primary or got another, is sent again, or
-        /// ends the stream.
+        /// Whether a rejected batch is retried (`again`) or ends the stream (`ends`). The cluster
+        /// rejects a batch if its partition has no primary or the primary has changed.
         refused: Refused = "again";
-        /// How often a batch is sent again whose outcome is unknown.
+        /// The maximum number of retries for a batch whose outcome is unknown.
         retries: u64 = "16", "0..1000";
     }
 }
 
 pub const ABOUT: &str =
-    "A client that streams rows into a partitioned table, and reads all of them at the end.";
+    "A client streams rows into a partitioned table, and reads all of them back at the end.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let most = ROWS_MAX.min(BODY_MAX / params.row.0);
     if params.page > most {
-        return Err(format!("page is at most {most} with rows of {}", show_size(params.row)));
+        return Err(format!(
+            "`page` must be at most {most} with rows of {}",
+            show_size(params.row)
+        ));
     }
     let start = move || StreamLoad { params: params.clone(), told: Mutex::default() };
     Ok(PerRun { clients: 1, start })
 }
 
-/// What the client was told of the batches of each partition.
+/// The batches of one partition, grouped by the outcome that the client saw.
 #[derive(Default)]
 struct Told {
     done: Vec<Rows>,
-    /// They may be there or not.
+    /// Batches that may or may not have been applied.
     unknown: Vec<Rows>,
 }
 
-/// The load of one run.
+/// The per-run state of the workload.
 struct StreamLoad {
     params: Params,
     told: Mutex<Vec<Told>>,
 }
 
-/// Batches of one partition.
+/// The buffered rows and queued batches of one partition.
 #[derive(Default)]
 struct Lane {
     gathering: Gathering,
-    /// When the last page left it.
+    /// When the buffer was last turned into a batch.
     left: Mono,
     used: bool,
     queue: VecDeque<(u64, Rows)>,
@@ -122,11 +133,11 @@ struct Lane {
 #[derive(Default)]
 struct State {
     lanes: Vec<Lane>,
-    /// Rows that are made and not answered, and partitions that have had any.
+    /// The number of rows that were produced and have no response yet.
     in_flight: u64,
     buffers: u64,
     ops: u64,
-    /// Nobody could say what became of a batch.
+    /// Whether the client has abandoned the stream because a batch did not succeed.
     gave_up: bool,
 }
 
@@ -138,18 +149,18 @@ struct Stream {
     thread: Thread,
     state: Mutex<State>,
     answered: Notify,
-    /// Planted.
+    /// Whether the injected bug `demand_ignored` is active.
     greedy: bool,
 }
 
 impl Stream {
-    /// Rows that may be on their way.
+    /// Returns the maximum number of rows in flight.
     fn allowed(&self, state: &State) -> u64 {
         let params = &self.load.params;
         state.buffers.max(1) * params.page * params.operations
     }
 
-    /// Produces these rows and waits until all of them are answered.
+    /// Produces the rows `next..end` and waits until all of their batches have finished.
     async fn run(self: &Arc<Self>, mut next: u64, end: u64) {
         let params = &self.load.params;
         while next < end {
@@ -198,7 +209,7 @@ impl Stream {
         }
     }
 
-    /// What has gathered for a partition becomes a batch.
+    /// Turns the buffered rows of a partition into a batch and queues it.
     fn enlist(self: &Arc<Self>, partition: usize) {
         let mut state = lock(&self.state);
         let now = self.client.host.now();
@@ -218,7 +229,7 @@ impl Stream {
         self.send(partition);
     }
 
-    /// Sends what may be sent to a partition now.
+    /// Sends as many queued batches of a partition as its concurrency limit allows.
     fn send(self: &Arc<Self>, partition: usize) {
         let params = &self.load.params;
         let limit = if params.order == Order::Chained { 1 } else { params.operations };
@@ -238,7 +249,7 @@ impl Stream {
         }
     }
 
-    /// Sends a batch until it is done, or nobody can say whether it is.
+    /// Sends a batch until it is acknowledged or the client gives up.
     async fn batch(&self, partition: u32, mut op: u64, batch: &Rows) {
         while !self.client.skips(op) && !lock(&self.state).gave_up {
             let done = self.attempt(partition, op, batch).await;
@@ -290,7 +301,8 @@ impl Stream {
         self.send(partition);
     }
 
-    /// Sends pages that are not full and have waited, where nothing else is on its way.
+    /// Periodically sends the partly filled pages that have waited for `auto_flush`, in partitions
+    /// with no batch in flight.
     async fn flush(self: Arc<Self>) {
         let clock = self.client.host.clock();
         let every = self.load.params.auto_flush;
@@ -310,7 +322,7 @@ impl Stream {
 }
 
 impl StreamLoad {
-    /// Has every partition build its index. False if one refuses.
+    /// Builds the index on every partition. Returns false if any partition rejects the request.
     async fn index(&self, client: &Client, grid: &Grid, partitions: u32) -> bool {
         let refused = Arc::new(AtomicBool::new(false));
         let thread = client.host.thread("main");
@@ -332,7 +344,7 @@ impl StreamLoad {
         !refused.load(Ordering::Relaxed)
     }
 
-    /// Reads every partition and compares it with what its batches came to.
+    /// Scans every partition and compares its rows with the outcomes of its batches.
     async fn compare(&self, client: &Client, grid: &Grid) {
         let partitions = lock(&self.told).len() as u32;
         for partition in 0..partitions {
@@ -366,7 +378,7 @@ impl StreamLoad {
     }
 }
 
-/// How many of these rows are in none of the others; all are sorted.
+/// Counts the `rows` that appear in none of `others`. All inputs must be sorted.
 fn absent(rows: &[u64], others: &[&Vec<u64>]) -> u64 {
     let mut at = vec![0; others.len()];
     let mut among = |row: u64| {
@@ -447,7 +459,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_absent_is_counted(
+        fn absent_rows_are_counted(
             rows in prop::collection::btree_set(0u64..50, 0..30),
             a in prop::collection::btree_set(0u64..50, 0..30),
             b in prop::collection::btree_set(0u64..50, 0..30),

@@ -1,6 +1,7 @@
-//! Whether the administrative requests of a load (`operate`, `reconfigure`) tested anything. They did if
-//! one took effect, or if one got no response in a run in which faults had an effect: the faults may have
-//! starved it, and it may have been applied. Otherwise they could never have taken effect.
+//! Tracks whether the admin requests of a workload (`operate`, `reconfigure`) tested anything. They
+//! did if one took effect. They also count if one got no response in a run in which faults had an
+//! effect, because the faults may have starved it and it may have been applied. Otherwise the
+//! requests could never have taken effect.
 
 use std::sync::Mutex;
 
@@ -9,7 +10,7 @@ use store::client::{LATE, NOBODY, Outcome, STRANGERS};
 
 use crate::common::mutex::lock;
 
-/// The requests of all clients of one load.
+/// The outcomes of the admin requests of all clients of one workload.
 #[derive(Default)]
 pub(crate) struct AdminRequests(Mutex<Tally>);
 
@@ -17,21 +18,21 @@ pub(crate) struct AdminRequests(Mutex<Tally>);
 struct Tally {
     /// Set by the first request.
     probe: Option<RunProbe>,
-    /// Requests that are in flight or timed out.
+    /// The number of requests that are in flight or timed out.
     unanswered: u64,
     applied: bool,
     last_refusal: Option<&'static str>,
 }
 
 impl AdminRequests {
-    /// A client issues a request.
+    /// Records that a client issues a request.
     pub(crate) fn issued(&self, client: &Client) {
         let mut tally = lock(&self.0);
         tally.probe = Some(client.probe());
         tally.unanswered += 1;
     }
 
-    /// An issued request has ended.
+    /// Records the outcome of an issued request.
     pub(crate) fn ended(&self, outcome: &Outcome) {
         let mut tally = lock(&self.0);
         match outcome {
@@ -43,7 +44,8 @@ impl AdminRequests {
         tally.unanswered -= 1;
     }
 
-    /// Why the requests tested nothing, if so. `not_issued` is the reason to give if there was no request.
+    /// Returns the reason why the requests tested nothing, or `None` if they tested something.
+    /// `not_issued` supplies the reason if there was no request.
     pub(crate) fn untested(&self, not_issued: impl FnOnce() -> String) -> Option<String> {
         let tally = lock(&self.0);
         let Some(probe) = tally.probe else { return Some(not_issued()) };

@@ -1,10 +1,10 @@
-//! What the workloads of the store share: the client, the record of what was written, and the read-back after
-//! the final power loss.
+//! Code shared by the store's workloads: client setup, the record of written values, and the
+//! read-back after the final power loss.
 //!
-//! A value is identified by the client and the operation that the store keeps with it. It is damaged if its
-//! bytes differ from those that this operation wrote.
+//! A value is identified by the client and operation ids that the store keeps with it. It is
+//! corrupt if its bytes differ from those that the operation wrote.
 //!
-//! Not supported: telling a value that was applied twice from one that was applied once.
+//! Not supported: distinguishing a value that was applied twice from one that was applied once.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -19,23 +19,23 @@ use store::client::{Client as Store, Found, Manners, Outcome, Pauses, Twice};
 use crate::common::mutex::lock;
 use crate::common::values::STARTS;
 
-/// What a value that is not the one written is recorded as.
+/// The value id reported for a corrupt value.
 const DAMAGED: u64 = u64::MAX;
 
-/// Draws a value: its size, then where it begins in the pool.
+/// Samples a value: first its size, then its offset in `pool`.
 pub(crate) fn draw_value(pool: &Bytes, (least, most): (u64, u64), rng: &mut Rng) -> Bytes {
     let len = rng.between(least, most) as usize;
     let start = rng.below(STARTS as u64) as usize;
     pool.slice(start..start + len)
 }
 
-/// The operations of a client: those of all clients are dealt out in turn.
+/// Returns the operation numbers of one client. Operations are assigned to clients round-robin.
 pub(crate) fn ops(client: u64, clients: u64, count: u64) -> impl Iterator<Item = u64> {
     (client..count).step_by(clients as usize)
 }
 
-/// The client library for a client, with the manners of its load. While faults urge the client to others
-/// it has those; a client that is hurried makes no pauses.
+/// Creates a store client with the retry policy `default_policy`. Active faults can override the
+/// policy. A client that a fault hurries retries without backoff.
 pub(crate) fn dial(client: &Client, usual: Manners) -> Store {
     let urged = client.clone();
     let ways = move || {
@@ -47,14 +47,15 @@ pub(crate) fn dial(client: &Client, usual: Manners) -> Store {
     Store::new(client.host.clone(), client.members.clone(), client.number).behaving(ways)
 }
 
-/// What a load's parameters `attempt` and `backoff` say; an attempt of no time has the usual one.
+/// Builds a retry policy from the parameters `attempt` and `backoff`. An `attempt` of zero selects
+/// the default timeout.
 pub(crate) fn manners(attempt: Duration, backoff: bool) -> Manners {
     let each = (!attempt.is_zero()).then_some(attempt);
     let pauses = if backoff { Pauses::Growing } else { Pauses::None };
     Manners { each, pauses, ..Manners::default() }
 }
 
-/// How a command's outcome is recorded; one whose condition did not hold has failed.
+/// Returns the recorded outcome and version of a command. A version mismatch counts as a failure.
 pub(crate) fn end(outcome: &Outcome) -> (OpEnd, u64) {
     match outcome {
         Outcome::Ok { version } => (OpEnd::Ok, *version),
@@ -63,25 +64,25 @@ pub(crate) fn end(outcome: &Outcome) -> (OpEnd, u64) {
     }
 }
 
-/// The number by which a value is recognised.
+/// Returns the id of the value that `client` writes in operation `op`.
 pub(crate) fn value_id(client: u64, op: u64) -> u64 {
     client << 32 | op
 }
 
-/// What the clients of one run asked for. Clones share it.
+/// The keys and values that the clients of one run have used. Clones share the same state.
 #[derive(Clone, Default)]
 pub(crate) struct Ledger(Arc<Mutex<Asked>>);
 
 #[derive(Default)]
 struct Asked {
-    /// Keys, each with the client that will read it back: the first that asked for it.
+    /// Maps each key to the first client that used it. That client reads it back.
     keys: BTreeMap<String, u64>,
-    /// Values, by number.
+    /// The written values, by value id.
     values: BTreeMap<u64, Bytes>,
 }
 
 impl Ledger {
-    /// A client asks for something about a key.
+    /// Records that `client` uses `key`.
     pub(crate) fn key(&self, client: u64, key: &str) {
         let keys = &mut lock(&self.0).keys;
         if !keys.contains_key(key) {
@@ -89,12 +90,13 @@ impl Ledger {
         }
     }
 
-    /// A client asks to write a value under this number.
+    /// Records that a client is about to write `value` with this `id`.
     pub(crate) fn value(&self, id: u64, value: &Bytes) {
         lock(&self.0).values.insert(id, value.clone());
     }
 
-    /// The number of a value that was read, if these are the bytes that were written under it.
+    /// Returns the id of a value that was read, or `CORRUPT` if its bytes differ from those written
+    /// with that id.
     pub(crate) fn recognise(&self, client: u64, op: u64, read: &Bytes) -> u64 {
         let id = value_id(client, op);
         let shared = |a: &Bytes, b: &Bytes| a.as_ptr() == b.as_ptr() && a.len() == b.len();
@@ -105,7 +107,7 @@ impl Ledger {
         }
     }
 
-    /// Reads back, for this client, the keys that it asked for first; each for at most `within`.
+    /// Reads back the keys that `client` was the first to use, with a timeout of `within` per key.
     pub(crate) async fn read_back(&self, client: &Client, within: Duration) {
         let mut store = dial(client, Manners::default());
         let all = lock(&self.0).keys.clone();
@@ -136,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drawn_value_is_a_slice_of_the_pool() {
+    fn sampled_value_is_a_slice_of_the_pool() {
         let pool = POOL.as_ptr() as usize..POOL.as_ptr() as usize + POOL.len();
         for seed in 0..20 {
             let value = draw_value(&POOL, (16_000_000, 16_000_000), &mut Rng::from_key([seed; 32]));
@@ -146,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_told_from_what_was_written() {
+    fn corrupt_value_is_detected() {
         let ledger = Ledger::default();
         let id = value_id(1, 5);
         ledger.value(id, &Bytes::from_static(b"noise"));

@@ -1,16 +1,15 @@
-//! Clients that put, delete, compare and set, get and range over a few keys that all of them share,
-//! and now and then ask for another leader; after a blackout every key that anybody asked about is
-//! read back, by one client.
+//! Clients that run put, delete, compare-and-set, get and range operations on a few shared keys,
+//! and occasionally request a leadership transfer. After the final power loss, each key that was
+//! used is read back by one client.
 //!
-//! Each operation draws its kind by the given shares; what is left over are puts. A compare-and-set
-//! expects the version that its client last saw of the key, so it often fails where others write:
-//! that is its use. What a read finds is recorded per key and before its outcome, missing keys too;
-//! a range that was cut short says nothing of the keys behind the cut. A read that brings no answer
-//! is recorded as failed, for it changes nothing.
+//! Each operation's kind is sampled with the configured percentages. The remainder are puts. A
+//! compare-and-set expects the version that its client last saw, so by design it often fails when
+//! other clients write. A read's results are recorded per key, including missing keys, before its
+//! outcome. A truncated range records nothing for the keys after the last one returned. A read
+//! without a response is recorded as failed, because it has no effect.
 //!
-//! What is drawn is keyed by client and operation, whatever else happens; only the version that a
-//! compare-and-set expects depends on the run. Left out: popular keys. Source: etcd's robustness
-//! tests.
+//! Random choices are keyed by client and operation. Only the expected version of a compare-and-set
+//! depends on the course of the run. Not modelled: hot keys. Source: etcd's robustness tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,43 +31,43 @@ use crate::store::kv::{self, Ledger, value_id};
 host::settings! {
     /// The parameters of `kv_mixed`.
     pub struct Params {
-        /// How many clients ask at the same time, each one operation after another.
+        /// The number of concurrent clients. Each runs one operation at a time.
         clients: u64 = "5", "1..10000";
-        /// Operations over all clients.
+        /// The total number of operations across all clients.
         count: u64 = "500", "1..100000000";
-        /// The size of a value; with `value_max` the least size.
+        /// The size of a value, or the minimum size if `value_max` is set.
         value: Size = "1KB", "1B..16MB";
-        /// The greatest size of a value, which is then drawn uniformly; 0: all values have size
-        /// `value`.
+        /// The maximum size of a value. Sizes are sampled uniformly from `value` to `value_max`.
+        /// With 0, all values have size `value`.
         value_max: Size = "0B", "0B..16MB";
-        /// How many keys all clients share.
+        /// The number of keys, which all clients share.
         key_space: u64 = "20", "1..1000000000";
         /// The pause after each operation.
         think: Span = "0ns", "0ns..1h";
-        /// Each client begins at a time drawn between zero and this.
+        /// Each client starts after a random delay of at most this duration.
         stagger: Duration = "20ms", "0ns..1h";
-        /// How long an operation is tried.
+        /// The timeout of an operation, including all retries.
         within: Duration = "10s", "1ms..1h";
-        /// How long each attempt at it waits for its answer; 0: a quarter of the whole, and half a
-        /// second at least.
+        /// The timeout of each attempt. 0 means a quarter of `within`, but at least 500 ms.
         attempt: Duration = "0ns", "0ns..1h";
-        /// Whether there are pauses between attempts, which grow, or the next one comes at once.
+        /// Whether retries use an increasing backoff. If off, they are immediate.
         backoff: bool = "on";
-        /// The share of operations that read a key.
+        /// The percentage of operations that read a key.
         gets: Ratio = "30%", "0%..100%";
-        /// The share that delete a key.
+        /// The percentage of operations that delete a key.
         deletes: Ratio = "5%", "0%..100%";
-        /// The share that put a value if the key is as the client last saw it.
+        /// The percentage of operations that put a value only if the key has the version that the
+        /// client last saw.
         cas: Ratio = "15%", "0%..100%";
-        /// The share that read up to 16 keys in a row.
+        /// The percentage of operations that read up to 16 consecutive keys.
         ranges: Ratio = "5%", "0%..100%";
-        /// The share that ask for a certain leader.
+        /// The percentage of operations that request a leadership transfer to a random member.
         transfers: Ratio = "0%", "0%..100%";
     }
 }
 
-pub const ABOUT: &str = "Clients put, delete, compare and set, get and range over keys that they \
-                         share, and read every key back after a blackout.";
+pub const ABOUT: &str = "Clients run put, delete, compare-and-set, get and range operations on shared keys, and read \
+     every key back after the final power loss.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let sizes = values::sizes(params.value, params.value_max)?;
@@ -76,7 +75,8 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
     if all > 1_000_000 {
         let all = f64::from(all) / 10_000.0;
         return Err(format!(
-            "gets, deletes, cas, ranges and transfers are {all}% together; allowed: up to 100%"
+            "`gets`, `deletes`, `cas`, `ranges` and `transfers` add up to {all}%; the sum must \
+             not exceed 100%"
         ));
     }
     Ok(PerRun { clients: params.clients, start: move || load(&params, sizes) })
@@ -91,7 +91,7 @@ fn load(params: &Params, sizes: (u64, u64)) -> MixedLoad {
     }
 }
 
-/// What is asked for.
+/// The kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Put,
@@ -102,7 +102,7 @@ enum Kind {
     Transfer,
 }
 
-/// The most keys that one range reads.
+/// The maximum number of keys that one range operation reads.
 const SLICE: u64 = 16;
 
 impl Params {
@@ -130,34 +130,34 @@ impl Params {
         Kind::Put
     }
 
-    /// The name of a key; names are in the order of the numbers.
+    /// Returns the name of a key. Names are zero-padded, so they sort in numeric order.
     fn name(&self, key: u64) -> String {
         let width = (self.key_space - 1).to_string().len();
         format!("k{key:0width$}")
     }
 
-    /// Consecutive keys of the space, from `first` on.
+    /// Returns the names of up to `keys` consecutive keys, starting at `first`.
     fn slice(&self, first: u64, keys: u64) -> Vec<String> {
         (first..self.key_space.min(first + keys)).map(|key| self.name(key)).collect()
     }
 }
 
-/// One operation as drawn. Everything is drawn for every kind, so that a change of the shares
-/// changes kinds and nothing else.
+/// One sampled operation. All fields are sampled for every kind, so changing the percentages
+/// changes only the kinds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Asked {
     op: u64,
     kind: Kind,
     key: u64,
     value: Bytes,
-    /// Keys of a range.
+    /// The number of keys to read, for a range.
     keys: u64,
-    /// Position of a member.
+    /// The index of the target member, for a leadership transfer.
     member: usize,
     pause: Duration,
 }
 
-/// The load of one run.
+/// The per-run state of the workload.
 struct MixedLoad {
     params: Params,
     sizes: (u64, u64),
@@ -165,7 +165,7 @@ struct MixedLoad {
     progress: Progress,
 }
 
-/// One client at work.
+/// The state of one running client.
 struct Worker<'a> {
     load: &'a MixedLoad,
     client: &'a Client,
@@ -263,7 +263,7 @@ impl Worker<'_> {
         let first = &keys[0];
         let last = &keys[keys.len() - 1];
         self.client.invoked(asked.op, "range", &format!("{first}..{last}"), 0);
-        // The least name behind the last one.
+        // The smallest key after `last`, as the exclusive end of the range.
         let behind = format!("{last}\0");
         let from = first.as_bytes();
         let to = behind.as_bytes();
@@ -297,7 +297,7 @@ impl Worker<'_> {
     }
 }
 
-/// Of how many of the keys a listing tells whether they are there.
+/// Returns how many of `keys` a possibly truncated range response covers.
 fn reached(keys: &[String], items: &[Item], more: bool) -> usize {
     match (more, items.last()) {
         (false, _) => keys.len(),
@@ -317,7 +317,8 @@ impl Load for MixedLoad {
             for op in ops {
                 let members = client.members.all.len();
                 let asked = self.draw(members, op, &mut client.host.rng("load", op));
-                // What a plan leaves out still takes its pause: the rest comes at about its time.
+                // An operation that the plan skips still pauses, so later operations keep roughly
+                // their timing.
                 if !client.skips(op) {
                     worker.ask(&asked).await;
                 }
@@ -347,9 +348,9 @@ mod tests {
     fn with(settings: &[(&str, &str)]) -> MixedLoad {
         let mut params = Params::default();
         for (key, text) in settings {
-            host::settings::Settings::set(&mut params, key, text).expect("a good setting");
+            host::settings::Settings::set(&mut params, key, text).expect("the setting is valid");
         }
-        load(&params, values::sizes(params.value, params.value_max).expect("good sizes"))
+        load(&params, values::sizes(params.value, params.value_max).expect("the sizes are valid"))
     }
 
     fn draw(load: &MixedLoad, op: u64) -> Asked {
@@ -359,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_come_by_their_shares() {
+    fn kinds_follow_the_configured_percentages() {
         let load =
             with(&[("gets", "20%"), ("deletes", "10%"), ("cas", "30%"), ("transfers", "1%")]);
         let mut kinds = BTreeMap::new();
@@ -377,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_the_shares_changes_kinds_only() {
+    fn changing_percentages_changes_only_kinds() {
         let some = with(&[]);
         let none = with(&[("gets", "0%"), ("ranges", "0%"), ("cas", "0%")]);
         for op in 0..50 {
@@ -388,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_in_the_order_of_their_numbers() {
+    fn key_names_sort_in_numeric_order() {
         let load = with(&[("key_space", "1000")]);
         let names: Vec<String> = (0..1000).map(|key| load.params.name(key)).collect();
         assert!(names.is_sorted());
@@ -398,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_that_was_cut_short_says_nothing_of_the_rest() {
+    fn truncated_range_does_not_cover_later_keys() {
         let keys = ["k1", "k2", "k3", "k4"].map(String::from);
         let item = |key: &str| Item {
             key: Bytes::copy_from_slice(key.as_bytes()),
@@ -414,14 +415,15 @@ mod tests {
     }
 
     #[test]
-    fn shares_beyond_the_whole_are_refused() {
+    fn percentages_above_100_are_rejected() {
         let written = |pairs: &[(&str, &str)]| -> Written {
             pairs.iter().map(|(key, text)| (key.to_string(), text.to_string())).collect()
         };
         let most = written(&[("gets", "75%"), ("transfers", "0%")]);
         let word = workload("kv_mixed", ABOUT, make);
         assert!(word.make(&most).is_ok());
-        let (_, why) = word.make(&written(&[("gets", "76%")])).err().expect("refused");
-        assert!(why.contains("101% together"), "{why}");
+        let (_, why) =
+            word.make(&written(&[("gets", "76%")])).err().expect("the parameters are rejected");
+        assert!(why.contains("add up to 101%"), "{why}");
     }
 }

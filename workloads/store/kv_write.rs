@@ -1,14 +1,14 @@
-//! Clients that put values of a given size into the replicated store, one operation after another,
-//! and after a blackout read back all that they may have written.
+//! Clients that put values of a given size into the replicated store, one operation at a time.
+//! After the final power loss they read back every key that they may have written.
 //!
-//! Operations are numbered over all clients: client i does i, i + clients, and so on. Each is
-//! recorded once. While its time is not over the client library sends it again, under one number of
-//! its session, so that it is done once whichever attempt arrives; then an outcome that nobody knows
-//! is recorded as such, and the operation is not asked for again.
+//! Operations are numbered across all clients: client i runs i, i + clients, and so on. Each is
+//! recorded once. Until an operation times out, the client library retries it with the same session
+//! sequence number, so it is applied only once whichever attempt arrives. After the timeout, an
+//! unknown outcome is recorded as such and the operation is not reissued.
 //!
-//! What is drawn (start, size, slice, pauses) is keyed by client and operation. Left out: reads
-//! during the load, deletion (see `kv_mixed`), a distribution of keys that is not uniform. Source:
-//! the load of the report `confman_insights`.
+//! Random choices (start time, size, slice, pauses) are keyed by client and operation. Not
+//! modelled: reads during the load phase, deletes (see `kv_mixed`), and non-uniform key
+//! distributions. Source: the workload of the report `confman_insights`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,47 +27,47 @@ use crate::common::values::{self, Content};
 use crate::store::kv::{self, Ledger, value_id};
 
 host::settings! {
-    /// Whose keys are.
+    /// Whether each operation has its own key or uses a shared one.
     pub enum Keys { Own = "own", Shared = "shared" }
 
     /// The parameters of `kv_write`.
     pub struct Params {
-        /// How many clients ask at the same time, each one operation after another.
+        /// The number of concurrent clients. Each runs one operation at a time.
         clients: u64 = "10", "1..10000";
-        /// Operations over all clients.
+        /// The total number of operations across all clients.
         count: u64 = "500", "1..100000000";
-        /// The size of a value; with `value_max` the least size.
+        /// The size of a value, or the minimum size if `value_max` is set.
         value: Size = "1MB", "1B..16MB";
-        /// The greatest size of a value, which is then drawn uniformly; 0: all values have size
-        /// `value`.
+        /// The maximum size of a value. Sizes are sampled uniformly from `value` to `value_max`.
+        /// With 0, all values have size `value`.
         value_max: Size = "0B", "0B..16MB";
-        /// Whether every operation has a key of its own, or all clients share a few.
+        /// Whether every operation has its own key, or all clients share `key_space` keys.
         keys: Keys = "own";
-        /// How many keys are shared.
+        /// The number of keys when `keys` is `shared`.
         key_space: u64 = "100", "1..1000000000";
         /// The pause after each operation.
         think: Span = "0ns", "0ns..1h";
-        /// Whether that pause counts from the request and not from its answer, so that a client keeps its
-        /// rate while answers take less than the pause. What it missed it does not make up for.
+        /// Whether `think` is measured from the request instead of the response. A client then
+        /// keeps a steady rate while latency is below `think`. It does not catch up after a delay.
         paced: bool = "off";
-        /// Whether a client finds the leader and opens its session beforehand, or in its first operation.
+        /// Whether a client finds the leader and opens its session in advance. If off, it does so
+        /// during its first operation.
         connects_first: bool = "off";
-        /// Each client begins at a time drawn between zero and this.
+        /// Each client starts after a random delay of at most this duration.
         stagger: Duration = "20ms", "0ns..1h";
-        /// How long an operation is tried.
+        /// The timeout of an operation, including all retries.
         within: Duration = "10s", "1ms..1h";
-        /// How long each attempt at it waits for its answer; 0: a quarter of the whole, and half a
-        /// second at least.
+        /// The timeout of each attempt. 0 means a quarter of `within`, but at least 500 ms.
         attempt: Duration = "0ns", "0ns..1h";
-        /// Whether there are pauses between attempts, which grow, or the next one comes at once.
+        /// Whether retries use an increasing backoff. If off, they are immediate.
         backoff: bool = "on";
-        /// Whether an operation is tried again while its time is not over. If not, an answer that is
-        /// none, redirections apart, ends it, and so does none in time; it counts as not done then, or
-        /// as unknown.
+        /// Whether an operation is retried until `within` elapses. If off, a timeout or any error
+        /// other than a redirect ends it, and it counts as failed or unknown.
         repeats: bool = "on";
-        /// Values are noise, or a short pattern that repeats with some noise in it.
+        /// The content of values: random bytes, or a short repeating pattern mixed with some random
+        /// bytes.
         content: Content = "random", "random|pattern";
-        /// The share of a pattern's bytes that are noise, on which it depends how far it compresses.
+        /// The percentage of random bytes in a pattern. This determines how well values compress.
         random_share: Ratio = "0%", "0%..100%";
     }
 }
@@ -79,14 +79,16 @@ impl Params {
     }
 }
 
-pub const ABOUT: &str =
-    "Clients put values into the store, one after another, and read them back after a blackout.";
+pub const ABOUT: &str = "Clients put values into the store, one at a time, and read them back after the final power \
+     loss.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let sizes = values::sizes(params.value, params.value_max)?;
     if params.random_share.0 > 0 && params.content == Content::Random {
         return Err(
-            "random_share says nothing about content = \"random\", which is all noise".into()
+            "`random_share` has no effect with `content = \"random\"`; remove it or set `content \
+             = \"pattern\"`"
+                .into(),
         );
     }
     Ok(PerRun { clients: params.clients, start: move || load(&params, sizes) })
@@ -103,7 +105,7 @@ fn load(params: &Params, sizes: (u64, u64)) -> KvLoad {
     }
 }
 
-/// One operation as drawn.
+/// One sampled put operation.
 struct Put {
     op: u64,
     key: String,
@@ -111,18 +113,18 @@ struct Put {
     pause: Duration,
 }
 
-/// The load of one run.
+/// The per-run state of the workload.
 struct KvLoad {
     params: Params,
     sizes: (u64, u64),
-    /// What values are slices of.
+    /// The pool from which values are sliced.
     pool: Bytes,
     ledger: Ledger,
     progress: Progress,
 }
 
 impl KvLoad {
-    /// Draws an operation of the client of that name.
+    /// Samples an operation for the client called `name`.
     fn draw(&self, name: &str, op: u64, rng: &mut Rng) -> Put {
         let value = kv::draw_value(&self.pool, self.sizes, rng);
         let shared = rng.below(self.params.key_space);
@@ -160,7 +162,8 @@ impl Load for KvLoad {
             for op in ops {
                 let put = self.draw(host.name(), op, &mut host.rng("load", op));
                 let asked = self.params.paced.then(|| host.now());
-                // What a plan leaves out still takes its pause: the rest comes at about its time.
+                // An operation that the plan skips still pauses, so later operations keep roughly
+                // their timing.
                 if !client.skips(op) {
                     self.put(&client, &mut store, &put).await;
                 }
@@ -194,9 +197,9 @@ mod tests {
     fn with(settings: &[(&str, &str)]) -> KvLoad {
         let mut params = Params::default();
         for (key, text) in settings {
-            host::settings::Settings::set(&mut params, key, text).expect("a good setting");
+            host::settings::Settings::set(&mut params, key, text).expect("the setting is valid");
         }
-        load(&params, values::sizes(params.value, params.value_max).expect("good sizes"))
+        load(&params, values::sizes(params.value, params.value_max).expect("the sizes are valid"))
     }
 
     fn draw(load: &KvLoad, op: u64) -> Put {
@@ -204,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_has_the_wanted_size_and_a_key_of_the_wanted_kind() {
+    fn value_size_and_key_follow_the_parameters() {
         let fixed = draw(&with(&[("value", "16MB")]), 7);
         assert_eq!((fixed.key.as_str(), fixed.value.len()), ("c3-7", 16_000_000));
         let varied = with(&[("value", "1KB"), ("value_max", "2MB"), ("keys", "shared")]);
@@ -214,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn content_decides_nothing_but_the_bytes() {
+    fn content_affects_only_the_bytes() {
         let noise = draw(&with(&[("value", "10KB")]), 7);
         let settings = [("value", "10KB"), ("content", "pattern"), ("random_share", "1%")];
         let pattern = draw(&with(&settings), 7);
@@ -225,17 +228,23 @@ mod tests {
     }
 
     #[test]
-    fn sizes_that_run_backwards_are_refused() {
+    fn contradictory_parameters_are_rejected() {
         let written = Written::from([
             ("value".to_string(), "2MB".to_string()),
             ("value_max".to_string(), "1MB".to_string()),
         ]);
         let word = workload("kv_write", ABOUT, make);
-        let (key, why) = word.make(&written).err().expect("refused");
+        let (key, why) = word.make(&written).err().expect("the parameters are rejected");
         assert_eq!(key, "");
         assert!(why.contains("value_max is smaller"), "{why}");
         assert!(word.make(&Written::new()).is_ok());
         let written = Written::from([("random_share".to_string(), "1%".to_string())]);
-        assert!(word.make(&written).err().expect("refused").1.contains("random_share"));
+        assert!(
+            word.make(&written)
+                .err()
+                .expect("the parameters are rejected")
+                .1
+                .contains("random_share")
+        );
     }
 }

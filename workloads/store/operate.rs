@@ -1,9 +1,11 @@
-//! An operator does one thing to the store at a set time: adds, removes or replaces a named member, or lets
-//! one lead. A procedure is several of these. It asks who belongs to the cluster and names the whole of what
-//! is to be, as the store's own tool does; whether that was done is an operation like any other.
+//! An operator that performs one action on the store at a set time. It adds, removes or replaces a
+//! named member, or transfers leadership to one. A procedure consists of several such workloads.
+//! Like the store's own tool, the operator reads the current membership and then requests the
+//! complete target membership. The outcome is recorded like that of any other operation.
 //!
-//! It draws nothing. Left out: trying again after a refusal; settings and versions, which are changed with a
-//! restart (the faults `stop` and `upgrade`); changes that are drawn (`reconfigure`).
+//! Nothing is random. Not supported: retrying after a rejection. Settings and versions are changed
+//! by a restart (the faults `stop` and `upgrade`), and random membership changes are in
+//! `reconfigure`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +22,7 @@ use crate::store::admin::AdminRequests;
 use crate::store::kv;
 
 host::settings! {
-    /// What an operator does.
+    /// An operator's action.
     pub enum Act {
         Add = "add",
         AddLearner = "add_learner",
@@ -31,22 +33,23 @@ host::settings! {
 
     /// The parameters of `operate`.
     pub struct Params {
-        /// When, after the load has begun.
+        /// When the operator acts, measured from the start of the load phase.
         at: Duration = "1s", "0ns..24h";
-        /// The member votes, only learns, leaves, leaves for another, or leads.
+        /// The action: add `member` as a voter or as a learner, remove it, replace it, or transfer
+        /// leadership to it.
         act: Act = "transfer";
-        /// Whom it is about.
+        /// The member that the action applies to.
         member: Named = "n1";
-        /// Who takes its place, with `replace`.
+        /// The new member that replaces `member`, with `act = "replace"`.
         by: Named = "";
         /// Whether a new voter has to catch up as a learner first.
         catch_up: bool = "on";
-        /// How long it is tried.
+        /// The timeout of each of the operator's requests, including retries.
         within: Duration = "5s", "1ms..1h";
     }
 }
 
-/// What became of an act, for the story.
+/// The timeline event that reports the outcome of an action.
 #[derive(Debug)]
 struct Operated(String);
 
@@ -72,13 +75,15 @@ impl Event for Operated {
     }
 }
 
-pub const ABOUT: &str = "An operator adds, removes or replaces a named member of the store at a set \
-                         time, or lets it lead.";
+pub const ABOUT: &str = "An operator adds, removes or replaces a named member of the store at a set time, or \
+     transfers leadership to it.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     match (params.act == Act::Replace, params.by.0) {
-        (true, 0) => Err("`replace` needs `by`: who takes the member's place".to_string()),
-        (false, 1..) => Err("`by` goes with act = \"replace\"".to_string()),
+        (true, 0) => {
+            Err("`replace` needs `by`; set it to the member that replaces `member`".to_string())
+        }
+        (false, 1..) => Err("`by` is only valid with `act = \"replace\"`".to_string()),
         _ => {
             let start =
                 move || Operator { params: params.clone(), requests: AdminRequests::default() };
@@ -87,20 +92,20 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
     }
 }
 
-/// The load of one run.
+/// The per-run state of the workload.
 struct Operator {
     params: Params,
     requests: AdminRequests,
 }
 
 impl Params {
-    /// The act in the scenario's words: `replace n1 by n4`.
+    /// Describes the action with the scenario's keywords, such as `replace n1 by n4`.
     fn describe(&self) -> String {
         let by = if self.by.0 == 0 { String::new() } else { format!(" by {}", self.by.show()) };
         format!("{} {}{by}", self.act.show(), self.member.show())
     }
 
-    /// What the act makes of the cluster.
+    /// Returns the membership that results from applying the action.
     fn target(&self, Membership { mut voters, mut learners, .. }: Membership) -> Target {
         let member = self.member.0;
         let by = self.by.0;
@@ -117,14 +122,15 @@ impl Params {
         Target { voters, learners, catch_up: self.catch_up, since: None }
     }
 
-    /// Whether who is to go belongs to the cluster, and who is to take its place does not vote yet.
+    /// Whether the action applies to the current membership. `member` must be in the cluster unless
+    /// it is being added, and its replacement must not be a voter yet.
     fn suits(&self, now: &Membership) -> bool {
         let belongs = now.voters.iter().chain(&now.learners).any(|id| *id == self.member.0);
         (belongs || matches!(self.act, Act::Add | Act::AddLearner))
             && !now.voters.contains(&self.by.0)
     }
 
-    /// Whether the member already has the role that the act adds it in.
+    /// Whether the member already has the role that the action would give it.
     fn is_redundant(&self, now: &Membership) -> bool {
         match self.act {
             Act::Add => now.voters.contains(&self.member.0),
@@ -190,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_act_changes_whom_it_names_and_nobody_else() {
+    fn action_changes_only_the_named_members() {
         let after = |act, member, by| {
             let params = Params { act, member: Named(member), by: Named(by), ..Params::default() };
             let now =

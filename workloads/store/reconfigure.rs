@@ -1,12 +1,13 @@
-//! Clients that change who belongs to the cluster: who votes, who learns, who is left out. Each change
-//! names the whole of what is to be; which, is drawn from what this client last asked for: a voter
-//! more or one less, one for another, a learner more, a learner made a voter, or only the fewest
-//! voters that it keeps. With several clients changes cross each other, and some are refused.
+//! Clients that change the cluster's membership: which hosts are voters, learners or non-members.
+//! Each request specifies the complete target membership. The target is derived at random from the
+//! client's previous one by adding, removing or replacing a voter, adding or promoting a learner,
+//! or shrinking to the minimum number of voters. With several clients, changes overlap and some are
+//! rejected.
 //!
-//! What is drawn is keyed by client and operation. It rests on what was asked for before, not on what
-//! came of it: a change that failed or that nobody knows the end of is followed by one from where it
-//! was to lead. Values are recorded as sets of voters, bits of their ids. Left out: reading anything
-//! back; loads on keys beside this one do. Source: Jepsen's membership nemesis (join, leave), etcd's
+//! Random choices are keyed by client and operation. Each change builds on the previous request,
+//! even if that request failed or its outcome is unknown. An operation's value is recorded as a
+//! bitmask of the voters' ids. This workload reads nothing back, which is left to the key-value
+//! workloads that run alongside it. Source: Jepsen's membership nemesis (join, leave), etcd's
 //! robustness tests.
 
 use std::collections::BTreeSet;
@@ -27,29 +28,29 @@ use crate::store::kv;
 host::settings! {
     /// The parameters of `reconfigure`.
     pub struct Params {
-        /// How many clients ask at the same time, each one change after another.
+        /// The number of concurrent clients. Each requests one change at a time.
         clients: u64 = "1", "1..100";
-        /// Changes over all clients.
+        /// The total number of changes across all clients.
         count: u64 = "10", "1..1000000";
         /// The pause after each change.
         think: Span = "100ms..1s", "0ns..1h";
-        /// Each client begins at a time drawn between zero and this.
+        /// Each client starts after a random delay of at most this duration.
         stagger: Duration = "500ms", "0ns..1h";
-        /// How long a change is tried.
+        /// The timeout of a change, including all retries.
         within: Duration = "5s", "1ms..1h";
-        /// The fewest voters that are asked for; with no more hosts than that nobody is ever left out.
+        /// The minimum number of voters to request. If the cluster has no more hosts than this,
+        /// none is ever removed.
         least: u64 = "3", "1..64";
-        /// How many voters there are before the first change; 0: all hosts vote.
+        /// The number of voters before the first change. 0 means all hosts.
         voters: u64 = "0", "0..64";
-        /// The share of changes whose new voters must catch up as learners first.
+        /// The percentage of changes whose new voters must catch up as learners first.
         catch_up: Ratio = "50%", "0%..100%";
-        /// The share of changes that replace several voters at once.
+        /// The percentage of changes that replace several voters in one step.
         replace_all: Ratio = "15%", "0%..100%";
     }
 }
 
-pub const ABOUT: &str =
-    "Clients change who votes and who learns in the cluster, one change after another.";
+pub const ABOUT: &str = "Clients change the cluster's voters and learners, one change at a time.";
 
 pub fn make(params: Params) -> Result<impl Workload, String> {
     let clients = params.clients;
@@ -57,21 +58,21 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
     Ok(PerRun { clients, start })
 }
 
-/// The load of one run.
+/// The per-run state of the workload.
 struct Changes {
     params: Params,
     /// Requests for a membership other than the initial one.
     requests: AdminRequests,
 }
 
-/// Who belongs to the cluster as far as was asked.
+/// A requested cluster membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Group {
     voters: BTreeSet<u64>,
     learners: BTreeSet<u64>,
 }
 
-/// What a change makes of the group.
+/// The kind of a membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Add,
@@ -86,7 +87,7 @@ enum Kind {
 const KINDS: [Kind; 6] =
     [Kind::Add, Kind::Remove, Kind::Replace, Kind::Teach, Kind::Promote, Kind::Shrink];
 
-/// One of the set; nobody if it is empty.
+/// Picks a random id from `ids`, or returns `None` if the set is empty.
 fn pick(ids: &BTreeSet<u64>, rng: &mut Rng) -> Option<u64> {
     match ids.len() as u64 {
         0 => None,
@@ -100,7 +101,8 @@ impl Group {
         Group { voters: (1..=voters).collect(), learners: BTreeSet::new() }
     }
 
-    /// What a change of that kind makes of it, if it can be made without fewer than `least` voters.
+    /// Returns the membership after a change of the given `kind`. Returns `None` if the change is
+    /// impossible, has no effect, or leaves fewer than `min_voters` voters.
     fn changed(&self, kind: Kind, hosts: u64, least: usize, rng: &mut Rng) -> Option<Group> {
         let mut next = self.clone();
         let outside: BTreeSet<u64> = (1..=hosts).filter(|id| !self.voters.contains(id)).collect();
@@ -130,7 +132,7 @@ impl Group {
             Kind::ReplaceAll => {
                 let mut left: BTreeSet<u64> = (1..=hosts).collect();
                 next.voters.clear();
-                // As few of the old ones as will do.
+                // Keep as few of the current voters as possible.
                 let mut order: Vec<u64> = outside.into_iter().collect();
                 order.iter().for_each(|id| {
                     left.remove(id);
@@ -149,13 +151,13 @@ impl Group {
         (next != *self && next.voters.len() >= least).then_some(next)
     }
 
-    /// The set of voters as bits.
+    /// Returns the voters' ids as a bitmask.
     fn bits(&self) -> u64 {
         self.voters.iter().filter(|id| **id <= 64).fold(0, |set, id| set | 1 << (id - 1))
     }
 }
 
-/// One change as drawn.
+/// One sampled membership change.
 struct Asked {
     next: Group,
     catch_up: bool,
@@ -169,7 +171,7 @@ impl Changes {
         let all = rng.below(1_000_000) < u64::from(self.params.replace_all.0);
         let pause = timing::draw_span(self.params.think, rng);
         let first = rng.below(KINDS.len() as u64) as usize;
-        // What cannot be done now gives way to the next kind.
+        // If a kind of change is impossible now, try the next kind.
         let kinds = KINDS.iter().cycle().skip(first).take(KINDS.len()).copied();
         let kinds = all.then_some(Kind::ReplaceAll).into_iter().chain(kinds);
         let mut possible = kinds.filter_map(|kind| group.changed(kind, hosts, least, rng));
@@ -254,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_of_hosts_is_always_asked_for() {
+    fn targets_always_have_the_minimum_number_of_voters() {
         for group in draws(3, 200) {
             assert!((3..=5).contains(&group.voters.len()), "{group:?}");
             assert!(group.voters.is_disjoint(&group.learners), "{group:?}");
@@ -263,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn all_kinds_occur_and_nothing_is_asked_for_twice_running() {
+    fn all_kinds_occur_and_consecutive_targets_differ() {
         let all = draws(3, 200);
         assert!(all.windows(2).all(|pair| pair[0] != pair[1]));
         assert!(all.iter().any(|g| g.voters.len() == 5) && all.iter().any(|g| g.voters.len() == 3));
@@ -275,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_are_bits() {
+    fn voters_are_encoded_as_a_bitmask() {
         assert_eq!(Group::begins(5, 3).bits(), 0b111);
         assert_eq!(Group::begins(5, 0).bits(), 0b11111);
     }

@@ -25,11 +25,13 @@ const EXPECTED: &str = concat!(
     r#"{"type": "invoke", "process": 0, "f": "write", "key": "a", "value": 1}"#
 );
 const EVENT_TYPES: [&str; 4] = ["invoke", "ok", "fail", "info"];
-/// Fields that a short-form read has in the place of `out` by mistake. Without any, a missing `out` is null.
+/// Field names that a short-form read may use by mistake instead of `out`. If it has none of them,
+/// a missing `out` means null.
 const RESULT_FIELDS: [&str; 9] =
     ["in", "value", "val", "v", "result", "res", "output", "got", "data"];
 
-/// The operation on a line, `None` for ordinary output, or why the line is not a valid operation.
+/// Parses a line. Returns its operation, `None` for ordinary output, or an error if the operation
+/// is invalid.
 pub(super) fn parse(line: &str, is_stdout: bool) -> Result<Option<Printed>, String> {
     let line = line.trim_start_matches('\u{feff}').trim();
     if let Some(object) = json_object(line) {
@@ -58,7 +60,7 @@ fn json_object(text: &str) -> Option<Map<String, Value>> {
     text.starts_with('{').then(|| serde_json::from_str(text).ok())?
 }
 
-/// Tells an operation, valid or not, from a structured log line.
+/// Distinguishes an operation, valid or not, from a structured log line.
 fn is_operation(object: &Map<String, Value>) -> bool {
     let has_any = |names: &[&str]| names.iter().any(|name| object.contains_key(*name));
     let has_argument = has_any(&["in", "out", "value"]);
@@ -75,13 +77,14 @@ fn event_type(object: &Map<String, Value>) -> Option<&str> {
     object.get("type")?.as_str().filter(|word| EVENT_TYPES.contains(&word.trim_start_matches(':')))
 }
 
-/// Whether text has a field `f` as JSON, Python, JavaScript or Ruby print one.
+/// Whether `text` has a field `f`, in the syntax of JSON, Python, JavaScript or Ruby.
 fn names_a_function(text: &str) -> bool {
     let spellings = ["\"f\"", "'f'", "{f:", " f: ", ",f:", ":f=>"];
     spellings.iter().any(|spelling| text.contains(spelling))
 }
 
-/// Whether a line is part of a pretty-printed operation, or has one after a prefix or in an array.
+/// Whether a line is part of a pretty-printed operation, or contains an operation after a prefix or
+/// in an array.
 fn is_misplaced(line: &str) -> bool {
     let is_field =
         ["\"f\":", "\"f\" :", "'f':", "f: '"].iter().any(|field| line.starts_with(field));
@@ -97,7 +100,7 @@ fn json_operation(line: &str, object: &Map<String, Value>) -> Result<Option<Prin
     if event_type(object).is_none() && (is_short || !object.contains_key("type")) {
         return short_form(object).map(Some);
     }
-    // Without its key, every operation would be judged as one on the same register.
+    // If a misspelt `key` were ignored, all operations would be checked against the same register.
     let is_like_key = |name: &&String| nearest(name, ["key"]).is_some();
     if let Some(name) = object.keys().find(is_like_key).filter(|_| !object.contains_key("key")) {
         return Err(format!("there is no field `{name}`; the key goes into `key`"));
@@ -161,7 +164,7 @@ fn short_form(object: &Map<String, Value>) -> Result<Printed, String> {
 
 fn status(status: Option<&Value>) -> Result<Kind, String> {
     let Some(status) = status.filter(|status| !status.is_null()) else { return Ok(Kind::Ok) };
-    // Any other word means that the outcome is unknown, which is safe unless it was meant as success.
+    // Any other status means an unknown outcome. That is safe unless the client meant success.
     let success = ["ok", "okay", "success", "succeeded", "done", "acked"];
     match status.as_str() {
         Some("ok") => Ok(Kind::Ok),
@@ -182,7 +185,7 @@ fn short_value(value: &Value) -> Datum {
     numbers_as_numbers(Datum::of(spelled.as_ref().unwrap_or(value)))
 }
 
-/// Makes `"7"` equal to `7`, at any depth.
+/// Converts strings that spell an integer to integers, at any depth, so that `"7"` equals `7`.
 fn numbers_as_numbers(value: Datum) -> Datum {
     match value {
         Datum::Text(text) => match text.parse::<i64>() {
@@ -260,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_operation_says_what_was_expected() {
+    fn invalid_operation_error_names_the_expected_form() {
         for (line, why) in [
             ("{'f': 'write', 'key': 'a', 'in': 1}", "not valid JSON"),
             ("{ f: 'write', key: 'a', in: 1 }", "not valid JSON"),
@@ -285,9 +288,9 @@ mod tests {
     }
 
     proptest! {
-        /// The tail of a line that starts like an operation is never silently ignored.
+        /// A line that starts like an operation is never silently ignored, whatever follows.
         #[test]
-        fn a_damaged_operation_is_parsed_or_refused(tail in "[ -~]{0,30}", cut in 28usize..36) {
+        fn corrupt_operation_is_parsed_or_rejected(tail in "[ -~]{0,30}", cut in 28usize..36) {
             let line = format!("{}{tail}", &r#"{"f": "write", "key": "a", "in": 12}"#[..cut]);
             prop_assert_ne!(parse(&line, true), Ok(None));
         }

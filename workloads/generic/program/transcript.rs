@@ -1,6 +1,7 @@
-//! Turns the output of one run of a client's command into history events. It pairs each completion with its
-//! invocation, and rejects output that would make the history wrong: a completion without an invocation, two
-//! open operations of one process, or buffered lines whose times mean nothing.
+//! Turns the output of one run of a client's command into history events. It pairs each completion
+//! with its invocation, and rejects output that would make the history wrong: a completion without
+//! an invocation, two open operations of one process, or buffered lines whose timestamps are
+//! meaningless.
 
 use std::collections::BTreeMap;
 
@@ -11,35 +12,36 @@ use programs::{OutputLine, Request};
 use super::line::{Printed, parse};
 use crate::generic::reporter::{Pending, Reporter};
 
-/// How much of a rejected line is quoted.
+/// The maximum number of characters quoted from a rejected line.
 const QUOTED_CHARS_MAX: usize = 200;
 
 const BUFFERED: &str = "an invocation and its completion arrived in one write, so their times are unknown; \
     stdout is not a terminal, so flush it after each line (Python: `print(.., flush=True)`), and print the \
     invocation before the request is sent";
 
-/// One write to stdout or stderr.
+/// Identifies one write to stdout or stderr: whether it went to stdout, and its number.
 type Write = (bool, u64);
 
 pub(super) struct Transcript {
     reporter: Reporter,
     /// The id of the last operation.
     last_id: u64,
-    /// Each process's open operation, and the write that had its invocation.
+    /// Each process's open operation, and the write that contained its invocation.
     open: BTreeMap<String, (Pending, Write)>,
-    /// An invalid last line without a newline, and why. It is an error only if the command succeeds.
+    /// An invalid last line without a newline, and its error. It is reported only if the command
+    /// succeeds.
     unterminated: Option<(String, String)>,
     has_rejected: bool,
 }
 
 impl Transcript {
-    /// Operations get the ids after `first_id`.
+    /// Creates a transcript whose operations get the ids after `first_id`.
     pub(super) fn new(reporter: Reporter, first_id: u64) -> Transcript {
         let open = BTreeMap::new();
         Transcript { reporter, last_id: first_id, open, unterminated: None, has_rejected: false }
     }
 
-    /// Takes a line. Returns whether it was recorded as an operation.
+    /// Processes one output line. Returns whether it was recorded as an operation.
     pub(super) fn line(&mut self, line: OutputLine<'_>) -> bool {
         let recorded = parse(line.text, line.is_stdout).and_then(|printed| match printed {
             None => Ok(false),
@@ -63,7 +65,7 @@ impl Transcript {
         })
     }
 
-    /// The command has exited. Operations that are still open may or may not have taken effect.
+    /// Records the command's exit. Operations that are still open may or may not have taken effect.
     pub(super) fn exit(&mut self, code: i32) {
         if let Some((line, why)) = self.unterminated.take().filter(|_| code == 0) {
             self.reject(line, why);
