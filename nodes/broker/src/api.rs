@@ -1,11 +1,13 @@
-//! The requests that this broker speaks: for each the versions that it serves, those that it says it serves,
-//! the word under which its frames travel, and what they look like.
+//! The Kafka APIs that this broker implements, each with its served versions, advertised versions,
+//! message class and schema.
 //!
-//! Old clients of librdkafka gate features on exact versions: without Produce 2, Fetch 2, FindCoordinator 0
-//! they do not compress, or talk a protocol from before 0.10; without OffsetCommit 1 they know no groups. So
-//! these are advertised and, where they are asked for all the same, refused in their own format. Brokers
-//! among themselves use four more, which nobody is told of. Left out: transactions, access control, the
-//! groups of KIP-848.
+//! Old librdkafka clients gate features on exact versions. Without Produce 2, Fetch 2 and
+//! FindCoordinator 0 they disable compression or use a pre-0.10 protocol, and without OffsetCommit
+//! 1 they disable groups. These versions are therefore advertised. A request in an advertised but
+//! unserved version is rejected in that version's format. Four more APIs are used only between
+//! brokers and are not advertised.
+//!
+//! Not supported: transactions, access control, KIP-848 groups.
 
 pub(crate) mod schema;
 
@@ -14,22 +16,21 @@ use kafka_protocol::messages::ApiKey;
 
 use schema::{Schema, request, response};
 
-/// An api.
+/// One Kafka API.
 pub(crate) struct Api {
-    /// Its number.
     pub(crate) key: ApiKey,
-    /// The class of its frames, for faults.
+    /// The message class, by which faults select this API's messages.
     pub(crate) class: &'static str,
-    /// First and last version that is served.
+    /// The lowest and highest version served.
     pub(crate) served: (i16, i16),
-    /// First and last version that clients are told of.
+    /// The lowest and highest version advertised to clients.
     pub(crate) advertised: Option<(i16, i16)>,
     pub(crate) request: &'static Schema,
     pub(crate) response: &'static Schema,
 }
 
-/// Hands all of them to a macro, in the order of their numbers: name, request, class, the versions that are
-/// served, those that clients are told of, and the schema.
+/// Passes all APIs to a macro, ordered by API key. Each row has the name, request type, message
+/// class, served versions, advertised versions and schema.
 macro_rules! with_apis {
     ($macro:ident) => {
         $macro! {
@@ -72,7 +73,7 @@ pub(crate) use with_apis;
 
 macro_rules! apis {
     ($($key:ident $body:ident $class:literal $served:tt $advertised:tt $schema:ident;)+) => {
-        /// All of them.
+        /// All implemented APIs.
         pub(crate) static APIS: &[Api] = &[$(Api {
             key: ApiKey::$key,
             class: $class,
@@ -85,15 +86,15 @@ macro_rules! apis {
 }
 with_apis!(apis);
 
-/// The api of that number, if it is spoken here.
+/// Returns the API with this key, if it is implemented.
 pub(crate) fn find(number: i16) -> Option<&'static Api> {
     APIS.iter().find(|api| api.key as i16 == number)
 }
 
-/// The class of that api's frames.
+/// Returns the message class of the API with this key.
 pub(crate) fn class_of(number: i16) -> Class {
     Class(find(number).map_or("other", |api| api.class))
 }
 
-/// A frame of a follower's fetch, whose class differs from a consumer's.
+/// The message class of a follower's fetch, which differs from that of a consumer's fetch.
 pub(crate) const REPLICA_FETCH: &str = "replica_fetch";

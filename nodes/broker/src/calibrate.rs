@@ -1,10 +1,12 @@
-//! What of a broker's own code can be measured: the kinds of work that its mechanisms are made of, each as a
-//! piece that is prepared once and repeated. `calibrate` measures them on a real machine and writes a profile
-//! of prices, so that what rests on those is predicted and not fitted.
+//! Microbenchmarks of the kinds of CPU work that a broker does. Each is prepared once and then
+//! repeated. `calibrate` runs them on a real host and writes their costs to a profile, so that
+//! results which depend on these costs are predicted rather than fitted.
 //!
-//! Contents: text is JSON as events have it, a few times smaller once compressed; noise does not
-//! compress. Both are the same on every machine. Left out: what happens beyond this process (the file that
-//! a line goes to, the socket that a batch goes to), and caches that are cold.
+//! There are two inputs, both identical on every host. `text` is JSON events, which compress
+//! severalfold. `noise` is incompressible.
+//!
+//! Not measured: work outside this process (writing a log line to a file, or a batch to a socket)
+//! and cold caches.
 
 use std::hint::black_box;
 
@@ -16,19 +18,19 @@ use crate::batch::{Builder, Codec};
 use crate::hot_log;
 use crate::place::Place;
 
-/// The length of `typical_line`.
+/// The length of `typical_line`, in bytes.
 const LINE: u64 = 124;
 
-/// The value of a record, as report `chronik_releases`'s benchmark has it.
+/// The size of a record's value, as in the benchmark of the report `chronik_releases`.
 const RECORD: u64 = 256;
-/// Batches as producers send them, and as large as they usually may be.
+/// Batch sizes to compress, from typical producer batches up to the usual maximum.
 const COMPRESSED: &[u64] = &[1_024, 16_384, 131_072, 1_048_576];
 
-/// Everything that can be measured.
+/// All of the broker's microbenchmarks.
 pub const CALIBRATIONS: &[Calibration] = &[
     Calibration {
         kind: "task_spawn",
-        about: "Starting a task that does nothing on the thread of its parent, until it has ended.",
+        about: "Spawning an empty task on its parent's thread and running it to completion.",
         unit: "task",
         unit_bytes: 0,
         sizes: &[0],
@@ -36,7 +38,7 @@ pub const CALIBRATIONS: &[Calibration] = &[
     },
     Calibration {
         kind: "log_line",
-        about: "Formatting lines of the log on the hot path, by the bytes of the text.",
+        about: "Formatting log lines on the hot path, by bytes of text.",
         unit: "line",
         unit_bytes: LINE,
         sizes: &[LINE, 4 * LINE, 12 * LINE, 48 * LINE],
@@ -44,7 +46,7 @@ pub const CALIBRATIONS: &[Calibration] = &[
     },
     Calibration {
         kind: "record_encode",
-        about: "Building a batch of records of 256 bytes, its checksum included, by the bytes of the values.",
+        about: "Building a batch of 256-byte records, including its checksum, by bytes of values.",
         unit: "record",
         unit_bytes: RECORD,
         sizes: &[RECORD, 16 * RECORD, 64 * RECORD, 1_024 * RECORD],
@@ -52,31 +54,35 @@ pub const CALIBRATIONS: &[Calibration] = &[
     },
     packs(
         "gzip_compress",
-        "Compressing events as JSON with gzip at its usual level.",
+        "Compressing JSON events with gzip at its default level.",
         |_, bytes| packing(Codec::Gzip, text(bytes)),
     ),
     packs(
         "snappy_compress",
-        "Compressing events as JSON in Snappy's blocks, framed as xerial does.",
+        "Compressing JSON events with Snappy, in xerial framing.",
         |_, bytes| packing(Codec::Snappy, text(bytes)),
     ),
-    packs("lz4_compress", "Compressing events as JSON in LZ4's frame format.", |_, bytes| {
+    packs("lz4_compress", "Compressing JSON events in the LZ4 frame format.", |_, bytes| {
         packing(Codec::Lz4, text(bytes))
     }),
-    packs("lz4_compress_noise", "The same with bytes that do not compress.", |_, bytes| {
-        packing(Codec::Lz4, noise(bytes))
-    }),
+    packs(
+        "lz4_compress_noise",
+        "Compressing incompressible bytes in the LZ4 frame format.",
+        |_, bytes| packing(Codec::Lz4, noise(bytes)),
+    ),
     packs(
         "zstd_compress",
-        "Compressing events as JSON with zstd at its usual level.",
+        "Compressing JSON events with zstd at its default level.",
         |_, bytes| packing(Codec::Zstd, text(bytes)),
     ),
-    packs("zstd_compress_noise", "The same with bytes that do not compress.", |_, bytes| {
-        packing(Codec::Zstd, noise(bytes))
-    }),
+    packs(
+        "zstd_compress_noise",
+        "Compressing incompressible bytes with zstd at its default level.",
+        |_, bytes| packing(Codec::Zstd, noise(bytes)),
+    ),
     Calibration {
         kind: "crc32c",
-        about: "The checksum of a batch, by its bytes.",
+        about: "Computing a batch's checksum, by batch size.",
         unit: "byte",
         unit_bytes: 1,
         sizes: &[256, 4_096, 65_536, 1_048_576],
@@ -84,7 +90,7 @@ pub const CALIBRATIONS: &[Calibration] = &[
     },
 ];
 
-/// Compressing, by the bytes that go in.
+/// Defines a compression benchmark, sized by input bytes.
 const fn packs(
     kind: &'static str,
     about: &'static str,
@@ -105,7 +111,7 @@ fn task_spawn(host: &Host, _: u64) -> Job {
     Box::new(move |times| {
         let thread = thread.clone();
         Box::pin(async move {
-            // Tasks of a thread run in the order of their start, so the last one ends last.
+            // A thread runs its tasks in spawn order, so the last one spawned finishes last.
             for _ in 1..times {
                 thread.spawn("empty", async {});
             }
@@ -119,7 +125,7 @@ fn task_spawn(host: &Host, _: u64) -> Job {
     })
 }
 
-/// A line of the length that lines mostly have.
+/// Formats a log line of typical length.
 fn typical_line(out: &mut String, place: &Place) {
     let at = Wall(1_767_225_600_123_456_789);
     hot_log::line(out, at, 4, place, (1_234_567, 256));
@@ -162,7 +168,7 @@ fn crc32c(_: &Host, bytes: u64) -> Job {
     ready(move || u64::from(::crc32c::crc32c(black_box(&content))))
 }
 
-/// Events as JSON, one after another.
+/// Generates `bytes` bytes of concatenated JSON events.
 fn text(bytes: u64) -> Bytes {
     let words = ["click", "view", "purchase", "search", "login", "logout", "share", "rate"];
     let mut state = 7;
@@ -186,7 +192,7 @@ fn text(bytes: u64) -> Bytes {
     out.into()
 }
 
-/// Bytes that do not compress.
+/// Generates `bytes` incompressible bytes.
 fn noise(bytes: u64) -> Bytes {
     let mut state = 11;
     let words = (0..bytes.div_ceil(8)).flat_map(|_| splitmix(&mut state).to_le_bytes());
@@ -207,14 +213,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_typical_line_is_as_long_as_it_says() {
+    fn typical_line_has_declared_length() {
         let mut out = String::new();
         typical_line(&mut out, &Place::new("bench-test", 1));
         assert_eq!(out.len() as u64, LINE, "{out}");
     }
 
     #[test]
-    fn contents_are_what_they_are_called() {
+    fn text_compresses_and_noise_does_not() {
         let packed = |content: &Bytes| Codec::Lz4.pack(content).len() as f64;
         let text = text(65_536);
         let noise = noise(65_536);
@@ -224,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_are_told_apart_and_sizes_grow() {
+    fn kinds_are_unique_and_sizes_increase() {
         let mut kinds: Vec<&str> = CALIBRATIONS.iter().map(|c| c.kind).collect();
         kinds.sort_unstable();
         kinds.dedup();

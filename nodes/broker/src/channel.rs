@@ -1,10 +1,13 @@
-//! A connection as the one who asks sees it. Many calls may be under way; each answer finds its question by
-//! the number that both carry. When the connection breaks, every call that waits fails, and so does every
-//! later one: a new channel is the caller's to dial, and whether what was asked is done, nobody knows.
+//! The client side of a connection to a broker. Many calls can be in flight, and responses are
+//! matched to requests by correlation id. When the connection breaks, all pending and later calls
+//! fail. The caller must then open a new channel, and the outcome of the pending requests is
+//! unknown.
 //!
-//! One task reads; it ends with the channel. An answer for which nobody waits is dropped: its question may
-//! have been given up. Left out: time limits (put `Clock::within` around a call), negotiation of versions,
-//! since brokers of one build talk to each other.
+//! One task reads responses until the channel is dropped. A response without a pending call is
+//! discarded, since the call may have been cancelled.
+//!
+//! Not supported: timeouts (wrap a call in `Clock::within`) and version negotiation (all brokers
+//! run the same build).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +24,7 @@ use crate::wire::{self, Ask};
 #[path = "channel_tests.rs"]
 mod tests;
 
-/// A connection to a broker. Clones share it; it is closed with the last one.
+/// A connection to a broker. Clones share it, and dropping the last one closes it.
 #[derive(Clone)]
 pub(crate) struct Channel {
     inner: Arc<Inner>,
@@ -34,17 +37,18 @@ struct Inner {
     waiting: Arc<Mutex<Waiting>>,
 }
 
-/// Who waits for which answer.
+/// The calls that are waiting for a response, by correlation id.
 #[derive(Default)]
 struct Waiting {
     next: i32,
     calls: BTreeMap<i32, oneshot::Sender<Chunks>>,
-    /// Whether nothing more will come.
+    /// Whether the connection has closed, so that no more responses will arrive.
     closed: bool,
 }
 
 impl Channel {
-    /// Dials a broker; answers are read on `thread`. `client` is what this side calls itself.
+    /// Connects to a broker. Responses are read on `thread`. `client` is the client id sent with
+    /// each request.
     pub(crate) async fn dial(
         host: &Host,
         thread: &Thread,
@@ -61,18 +65,19 @@ impl Channel {
         Ok(Channel { inner: Arc::new(Inner { _reader: reader, client, sender, waiting }) })
     }
 
-    /// The channel closes once the other machine has for so long confirmed nothing of what was asked.
+    /// Closes the channel if sent data stays unacknowledged by the peer host for `timeout`.
     pub(crate) fn give_up_after(&self, silence: Duration) {
         self.inner.sender.lock().give_up_after(silence);
     }
 
-    /// Asks, and waits for the answer. What is asked has left once this was polled first, so calls are
-    /// sent in the order in which they are polled.
+    /// Sends a request and waits for the response. The request is sent on the first poll, so
+    /// requests go out in the order in which their calls are first polled.
     pub(crate) async fn call<A: Ask>(&self, version: i16, body: &A) -> io::Result<A::Answer> {
         self.call_as(api::class_of(A::KEY), version, body).await
     }
 
-    /// The same under another class than the api's, for a follower's fetch.
+    /// Like `call`, but with `class` instead of the API's message class. Used for a follower's
+    /// fetch.
     pub(crate) async fn call_as<A: Ask>(
         &self,
         class: Class,
@@ -91,7 +96,8 @@ impl Channel {
         wire::answer::<A>(version, frame)
     }
 
-    /// Sends a question that has no answer, as Produce with acks = 0. Done once the connection took it.
+    /// Sends a request that gets no response, such as Produce with acks = 0. Completes when the
+    /// connection has accepted it.
     pub(crate) async fn tell<A: Ask>(&self, version: i16, body: &A) -> io::Result<()> {
         let sent = {
             let mut sender = self.inner.sender.lock();
@@ -107,14 +113,14 @@ impl Channel {
         self.inner.waiting.lock().closed
     }
 
-    /// How many calls wait for their answer.
+    /// The number of calls that are waiting for a response.
     #[cfg(test)]
     pub(crate) fn waiting(&self) -> usize {
         self.inner.waiting.lock().calls.len()
     }
 }
 
-/// A call under way. Whoever gives up waits no longer.
+/// Unregisters a pending call on drop, so that a cancelled call leaves no entry behind.
 struct Entry<'a> {
     waiting: &'a Mutex<Waiting>,
     number: i32,
@@ -144,10 +150,10 @@ impl Waiting {
     }
 }
 
-/// Hands each answer to who waits for it, until there are no more.
+/// Delivers each response to its pending call, until the connection closes.
 async fn read(mut receiver: Receiver, waiting: Arc<Mutex<Waiting>>) {
     while let Ok(Some(frame)) = receiver.recv().await {
-        // What does not even have a number breaks the connection.
+        // A message without a correlation id closes the channel.
         let Some(number) = wire::correlation(&frame) else {
             break;
         };

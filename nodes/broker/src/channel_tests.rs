@@ -1,5 +1,5 @@
-//! A channel against a broker of a few lines, on sockets: answers in any order, calls that are given up,
-//! answers that make no sense, and connections that break.
+//! Tests a channel against a mock broker over real sockets: out-of-order responses, cancelled
+//! calls, malformed responses and broken connections.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use host::real::Machine;
@@ -14,7 +14,7 @@ use crate::wire::{Produced, request, response};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Runs a test on a machine of its own; it is given the machine and an address.
+/// Runs `test` on a new real host, passing it the host and a free address.
 fn on<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Host, Addr) -> F) {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = Addr(free.local_addr().unwrap().to_string());
@@ -46,9 +46,9 @@ async fn connected(host: &Host, addr: &Addr) -> (Channel, Broker) {
 }
 
 impl Broker {
-    /// The number of the next question.
+    /// Reads the next request and returns its correlation id.
     async fn asked(&mut self) -> i32 {
-        let frame = self.rx.recv().await.unwrap().expect("a question");
+        let frame = self.rx.recv().await.unwrap().expect("a request");
         request(frame.to_bytes(), &Limits::new(1 << 20, 1 << 20)).unwrap().correlation
     }
 
@@ -56,14 +56,14 @@ impl Broker {
         self.tx.send(Class("answer"), frame).await.unwrap();
     }
 
-    /// Answers with that error, by which the asker knows it.
+    /// Responds with the error code `error`, which tests use to identify the response.
     async fn answer(&mut self, number: i32, error: i16) {
         let told = ApiVersionsResponse::default().with_error_code(error);
         self.send(response(0, number, &told).unwrap()).await;
     }
 }
 
-/// Asks, and says which error the answer had.
+/// Starts a call. The receiver yields the response's error code.
 fn call(host: &Host, channel: &Channel) -> oneshot::Receiver<io::Result<i16>> {
     let (tell, told) = oneshot::channel();
     let channel = channel.clone();
@@ -76,7 +76,7 @@ fn call(host: &Host, channel: &Channel) -> oneshot::Receiver<io::Result<i16>> {
 }
 
 #[test]
-fn answers_find_their_questions_in_any_order() {
+fn responses_match_requests_in_any_order() {
     on(|host, addr| async move {
         let (channel, mut broker) = connected(&host, &addr).await;
         let mut calls = Vec::new();
@@ -97,7 +97,7 @@ fn answers_find_their_questions_in_any_order() {
 }
 
 #[test]
-fn who_gives_up_does_not_disturb_the_others() {
+fn cancelled_call_does_not_affect_other_calls() {
     on(|host, addr| async move {
         let (channel, mut broker) = connected(&host, &addr).await;
         let asked = ApiVersionsRequest::default();
@@ -116,7 +116,7 @@ fn who_gives_up_does_not_disturb_the_others() {
 }
 
 #[test]
-fn with_the_connection_every_call_ends() {
+fn broken_connection_fails_all_calls() {
     on(|host, addr| async move {
         let (channel, mut broker) = connected(&host, &addr).await;
         let calls = [call(&host, &channel), call(&host, &channel)];
@@ -132,13 +132,13 @@ fn with_the_connection_every_call_ends() {
 }
 
 #[test]
-fn an_answer_that_makes_no_sense_fails_its_call_alone() {
+fn malformed_response_fails_only_its_call() {
     on(|host, addr| async move {
         let (channel, mut broker) = connected(&host, &addr).await;
         let first = call(&host, &channel);
         let second = call(&host, &channel);
         let numbers = [broker.asked().await, broker.asked().await];
-        // A list of 2^31 - 1 apis.
+        // Declares an array of 2^31 - 1 APIs.
         let mut lie = numbers[0].to_be_bytes().to_vec();
         lie.extend_from_slice(&[0, 0, 0x7f, 0xff, 0xff, 0xff]);
         broker.send(lie.into()).await;
@@ -152,7 +152,7 @@ fn an_answer_that_makes_no_sense_fails_its_call_alone() {
 }
 
 #[test]
-fn the_last_channel_closes_the_connection() {
+fn dropping_last_clone_closes_connection() {
     on(|host, addr| async move {
         let (channel, mut broker) = connected(&host, &addr).await;
         let other = channel.clone();
@@ -170,10 +170,10 @@ fn the_last_channel_closes_the_connection() {
 }
 
 #[test]
-fn what_cannot_be_said_is_not_sent() {
+fn unencodable_request_is_not_sent() {
     on(|host, addr| async move {
         let (channel, mut broker) = connected(&host, &addr).await;
-        // Version 0 has no way to say that topics are not to be created.
+        // Version 0 has no field to disable topic auto-creation.
         let asked = MetadataRequest::default().with_allow_auto_topic_creation(false);
         let refused = channel.call(0, &asked).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::InvalidInput);

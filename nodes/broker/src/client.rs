@@ -1,10 +1,11 @@
-//! A client of brokers: it finds out who leads, sends batches and reads them, over the wire that every
-//! other client uses. The producer goes about it as kafka-python and librdkafka do: records collect in
-//! batches, a few requests are on their way on each connection, what failed is sent again.
+//! A Kafka client that discovers leaders, produces batches and fetches them over the standard wire
+//! protocol. The producer works like kafka-python and librdkafka: it batches records, keeps a few
+//! requests in flight per connection and retries failures.
 //!
-//! [`Cluster`] knows who leads what, [`Producer`] sends, [`Consumer`] reads, and a [`Member`] does so
-//! together with others. What becomes of batches is told to a [`Witness`]. Left out: transactions, quotas;
-//! old versions of requests.
+//! [`Cluster`] caches metadata, [`Producer`] sends, [`Consumer`] reads, and [`Member`] reads as
+//! part of a consumer group. A [`Witness`] observes the outcome of each batch.
+//!
+//! Not supported: transactions, quotas, old request versions.
 
 use std::time::Duration;
 
@@ -31,36 +32,37 @@ pub use member::{Member, Takes};
 pub use membership::Membership;
 pub use producer::{Producer, Room};
 
-/// How a producer goes about it. `Default` is what kafka-python 2.0 does, but for retries that it has not.
+/// Producer settings. The defaults are those of kafka-python 2.0, except that retries are enabled.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// What an acknowledgement waits for: 0 nothing, 1 the leader, -1 all in-sync replicas.
     pub acks: i16,
     /// How long a batch waits for more records.
     pub linger: Duration,
-    /// The bytes of a batch, before compression.
+    /// The maximum size of a batch in bytes, before compression.
     pub batch_size: u64,
-    /// The records of a batch; 0: as many as its bytes allow.
+    /// The maximum number of records per batch; 0 means no limit other than `batch_size`.
     pub batch_records: u64,
-    /// The bytes of a request.
+    /// The maximum size of a request, in bytes.
     pub request_max: u64,
-    /// Requests without an answer on each connection.
+    /// The maximum number of in-flight requests per connection.
     pub max_in_flight: usize,
-    /// How often a batch is sent again.
+    /// The maximum number of retries per batch.
     pub retries: u64,
-    /// The pause before that.
+    /// The backoff before the first retry.
     pub retry_backoff: Duration,
-    /// Each further pause is twice as long, up to this; where it is shorter than the first, all are alike.
+    /// The backoff doubles with each retry, up to this limit. If the limit is below
+    /// `retry_backoff`, the backoff is constant.
     pub retry_backoff_max: Duration,
-    /// How long an answer may take before the connection is given up.
+    /// How long to wait for a response before closing the connection.
     pub request_timeout: Duration,
-    /// How long a batch may take in all.
+    /// The total time allowed for delivering a batch, including retries.
     pub delivery_timeout: Duration,
-    /// Whether batches have a producer's name and numbers.
+    /// Whether batches carry a producer id and sequence numbers.
     pub idempotent: bool,
     /// How batches are compressed.
     pub codec: Codec,
-    /// Bytes of records that are not over, before a producer waits.
+    /// The maximum bytes of records that are queued or in flight. Beyond it, the producer blocks.
     pub buffer_memory: u64,
 }
 
@@ -86,7 +88,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The pause after so many attempts.
+    /// Returns the backoff after `attempts` attempts.
     fn pause(&self, attempts: u64) -> Duration {
         let doublings = u32::try_from(attempts.saturating_sub(1)).unwrap_or(31).min(31);
         let longest = self.retry_backoff.max(self.retry_backoff_max);
@@ -94,64 +96,64 @@ impl Options {
     }
 }
 
-/// What became of a batch, and so of its records.
+/// The outcome of a batch and its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was acknowledged; with acks = 0 it was handed to the connection.
+    /// The batch was acknowledged or, with acks = 0, handed to the connection.
     Acked {
-        /// The first offset; -1 if the broker does not say.
+        /// The base offset; -1 if the broker did not report one.
         offset: i64,
     },
-    /// It was not.
+    /// The batch was not acknowledged.
     Failed {
-        /// Kafka's error code; 0 if there was no answer.
+        /// Kafka's error code; 0 if there was no response.
         code: i16,
-        /// Whether it may be in the log all the same.
+        /// Whether the batch may nevertheless be in the log.
         unknown: bool,
     },
-    /// It was never sent.
+    /// The batch was skipped without being sent (see [`Witness::skips`]).
     LeftOut,
 }
 
-/// A batch, for who watches it.
+/// The description of a batch that is passed to a [`Witness`].
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
-    /// Where it goes.
+    /// The destination partition.
     pub place: &'a Place,
-    /// Counted from 0 by its producer, over all partitions.
+    /// The batch's zero-based index among its producer's batches, across all partitions.
     pub number: u64,
-    /// Its first record, counted from 0 by its producer in its partition.
+    /// The zero-based index of the first record among the producer's records for this partition.
     pub first: u64,
-    /// Its records.
+    /// The number of records.
     pub count: u64,
-    /// When the first of them was handed in.
+    /// When the first record was submitted.
     pub since: Mono,
-    /// How often it was sent.
+    /// The number of times the batch was sent.
     pub attempts: u64,
 }
 
-/// To what a producer is urged at the moment.
+/// Temporary overrides of a producer's retry behaviour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Urged {
-    /// Wait no longer for an answer, then send again at once.
+    /// Wait only this long for a response, then retry without backoff.
     pub hurry: Option<Duration>,
-    /// Send each request a second time, so long after the first.
+    /// Send a duplicate of each request after this delay.
     pub repeat: Option<Duration>,
 }
 
-/// Who is told what becomes of a producer's batches.
+/// An observer of a producer's batches, which can also skip batches and override retry behaviour.
 pub trait Witness: Send + Sync {
-    /// Whether the batch of that number is to be left out.
+    /// Returns whether to skip the batch with this number.
     fn skips(&self, _number: u64) -> bool {
         false
     }
-    /// A batch leaves for the first time.
+    /// Called when a batch is first sent.
     fn leaves(&self, _batch: &Batch<'_>) {}
-    /// A batch was acknowledged or has failed, possibly without ever being sent.
+    /// Called when a batch is acknowledged or fails, possibly without ever being sent.
     fn ended(&self, _batch: &Batch<'_>, _outcome: Outcome) {}
-    /// A batch that `skips` named is dropped.
+    /// Called when a batch selected by `skips` is dropped.
     fn skipped(&self, _batch: &Batch<'_>) {}
-    /// To what the producer is urged; asked before each request.
+    /// Returns the current retry overrides. Called before each request.
     fn urged(&self) -> Urged {
         Urged::default()
     }
@@ -162,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_where_they_may() {
+    fn backoff_doubles_up_to_limit() {
         let ms = Duration::from_millis;
         let alike = Options::default();
         assert_eq!([1, 2, 90].map(|attempts| alike.pause(attempts)), [ms(100); 3]);

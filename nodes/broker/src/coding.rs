@@ -1,10 +1,11 @@
-//! How what brokers replicate lies in bytes: commands, answers and snapshots, one field after another,
-//! numbers in little endian, a flag as 0 or 1. A text or a list stands at the end and goes as far as there
-//! are bytes; a [`Label`], a [`List`] and bytes say their length first and may stand anywhere. A signed
-//! number never is negative where it is stored, but for Kafka's error codes.
+//! The binary encoding of the commands, responses and snapshots that brokers replicate. Fields are
+//! written in sequence, numbers in little endian and booleans as 0 or 1. A plain string or `Vec`
+//! must be the last field and extends to the end of the input. A [`Label`], a [`List`] and `Bytes`
+//! are length-prefixed and can appear anywhere. Stored signed numbers are never negative, except
+//! for Kafka's error codes.
 //!
-//! `coded!` declares an enum whose variants are a number and their fields, so what is written and what is
-//! read follow from one list. Left out: limits, which are their users'.
+//! `coded!` declares an enum whose variants are encoded as a tag and their fields, so the encoder
+//! and the decoder come from one definition. Callers enforce their own size limits.
 
 use std::fmt;
 use std::ops::Deref;
@@ -12,10 +13,11 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 
-/// What has a place in bytes.
+/// A type with a binary encoding.
 pub(crate) trait Coded: Sized {
     fn put(&self, out: &mut Vec<u8>);
-    /// Takes it off the front; `None` if it is not there.
+    /// Decodes a value from the front of `from` and advances it. Returns `None` if the input is
+    /// truncated or invalid.
     fn take(from: &mut &[u8]) -> Option<Self>;
 }
 
@@ -77,12 +79,12 @@ impl<T: Coded> Coded for Vec<T> {
     }
 }
 
-/// A short text with its length in front. Cheap to clone.
+/// A short, length-prefixed string. Cheap to clone.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Label(Arc<str>);
 
 impl Label {
-    /// The text, to be shared.
+    /// Returns a shared reference to the string.
     pub(crate) fn shared(&self) -> Arc<str> {
         self.0.clone()
     }
@@ -109,7 +111,7 @@ impl fmt::Debug for Label {
 
 impl Coded for Label {
     fn put(&self, out: &mut Vec<u8>) {
-        // Texts of the wire are no longer than that.
+        // Strings in Kafka's protocol always fit in a 16-bit length.
         out.put_u16_le(self.len() as u16);
         out.put_slice(self.as_bytes());
     }
@@ -143,7 +145,7 @@ impl<T: Coded> Coded for Option<T> {
     }
 }
 
-/// A list with its count in front.
+/// A list prefixed with its element count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct List<T>(pub(crate) Vec<T>);
 
@@ -181,7 +183,7 @@ tuples! {
     A B C D E;
 }
 
-/// Says that a struct lies in bytes as these fields of it do, one after the other.
+/// Implements `Coded` for a struct by encoding the listed fields in order.
 macro_rules! coded_fields {
     ($name:ident { $($field:ident),+ }) => {
         impl $crate::coding::Coded for $name {
@@ -197,7 +199,7 @@ macro_rules! coded_fields {
 }
 pub(crate) use coded_fields;
 
-/// Declares an enum, with the number that each variant begins with, and how it lies in bytes.
+/// Declares an enum and its encoding, in which each variant starts with the given tag byte.
 macro_rules! coded {
     ($(#[$about:meta])* $name:ident {$(
         $(#[$doc:meta])* $number:literal $variant:ident { $($field:ident: $kind:ty),* }
@@ -209,7 +211,7 @@ macro_rules! coded {
         }
 
         impl $name {
-            /// Its bytes.
+            /// Encodes the tag and the fields.
             pub(crate) fn encode(&self) -> Vec<u8> {
                 let mut out = Vec::with_capacity(64);
                 match self {
@@ -221,7 +223,7 @@ macro_rules! coded {
                 out
             }
 
-            /// What these bytes are; `None` if this version knows none like it.
+            /// Decodes `bytes`. Returns `None` if they are not a valid encoding in this version.
             pub(crate) fn decode(bytes: &[u8]) -> Option<$name> {
                 let from = &mut &*bytes;
                 let found = match u8::take(from)? {

@@ -1,154 +1,169 @@
-//! The settings of a broker, beside those of the consensus that keeps its metadata: one flat list of keys.
-//! Where several designs are known to be used, the setting chooses between the mechanisms; the default is
-//! the one that keeps every promise. Kafka's names are kept where Kafka has one.
-//! Left out: settings per topic.
+//! A broker's settings. They form one flat list of keys with the settings of its metadata Raft
+//! group. Where several designs are in known use, a setting selects one, and the default is the
+//! design that keeps every guarantee. Kafka's names are used where they exist.
+//!
+//! Not supported: per-topic settings.
 
 use std::time::Duration;
 
 use host::unit::Size;
 
 host::settings! {
-    /// How much a group commit takes.
+    /// A preset for the group commit's queue and batch sizes.
     pub enum WalProfile { Low = "low", Medium = "medium", High = "high", Ultra = "ultra" }
-    /// When a group commit begins.
+    /// When a group commit starts.
     pub enum WalCommit { Notify = "notify", Window = "window" }
-    /// What a write does if another holds the queue.
+    /// What a write does when another write holds the queue's lock.
     pub enum Backpressure { Await = "await", TryLock = "try_lock" }
     /// What acks=all waits for.
     pub enum Quorum { Isr = "isr", TwoWithoutSelf = "two_without_self" }
-    /// When who waits for replicas is noted.
+    /// When a request that waits for replication is registered.
     pub enum Register { Before = "before", After = "after" }
-    /// How a follower syncs.
+    /// How a follower fsyncs fetched batches.
     pub enum FollowerApply { Grouped = "grouped", Serial = "serial" }
-    /// Where a new leader has its high watermark from.
+    /// The source of a new leader's high watermark.
     pub enum WatermarkFrom { Replicas = "replicas", Metadata = "metadata" }
-    /// How the metadata learn of a high watermark.
+    /// How the high watermark is written to the metadata.
     pub enum WatermarkUpdate {
         None = "none", Logged = "logged", Spawned = "spawned", Direct = "direct", Background = "background"
     }
-    /// Which full-text index there is.
+    /// The full-text index mode.
     pub enum Index { Off = "off", On = "on", Shared = "shared" }
-    /// Where the index lies.
+    /// The device that stores the index.
     pub enum IndexDevice { Own = "own", Same = "same" }
-    /// Whether the index steps back for the log.
+    /// Whether indexing yields to log writes.
     pub enum IndexPriority { Fixed = "fixed", Dynamic = "dynamic" }
 
-    /// What a broker counts for after an unclean stop.
+    /// Whether a broker's replicas are trusted after an unclean shutdown.
     pub enum UncleanStop { Trusted = "trusted", Distrusted = "distrusted" }
 
-    /// What there is besides consensus.
+    /// The broker-specific settings, excluding those of Raft.
     pub struct Own {
-        /// Partitions of a topic that is created by asking for it.
+        /// The number of partitions of an auto-created topic.
         num_partitions: u64 = "3", "1..1000";
-        /// Copies of such a topic's partitions; fewer if there are not so many brokers.
+        /// The replication factor of an auto-created topic, capped at the number of brokers.
         replication_factor: u64 = "3", "1..16";
-        /// So many in-sync replicas acks=all needs; fewer if the topic has not so many copies.
+        /// The number of in-sync replicas that acks=all requires, capped at the topic's replication
+        /// factor.
         min_insync_replicas: u64 = "2", "1..16";
-        /// Whether a topic that is asked for and does not exist is created.
+        /// Whether a request for a missing topic creates it.
         auto_create: bool = "on";
-        /// Whether a replica that is not in sync may lead if no other is there.
+        /// Whether an out-of-sync replica may become leader when no in-sync replica is available.
         unclean_election: bool = "off";
-        /// A broker that the controller has not heard for so long is fenced.
+        /// The controller fences a broker after this long without a heartbeat.
         session_timeout: Duration = "9s", "20ms..1h";
-        /// How often a broker tells the controller that it lives.
+        /// How often a broker sends a heartbeat to the controller.
         heartbeat_interval: Duration = "2s", "1ms..1h";
-        /// A follower that has not caught up for so long leaves the in-sync replicas.
+        /// A follower that has not caught up for this long is removed from the in-sync replicas
+        /// (ISR).
         replica_lag_max: Duration = "10s", "10ms..1h";
-        /// The longest that a follower's fetch waits for records.
+        /// The maximum time that a follower's fetch waits for records.
         replica_fetch_wait: Duration = "500ms", "1ms..1min";
-        /// The most bytes of one answer to a fetch.
+        /// The maximum size of a fetch response.
         fetch_max: Size = "8MiB", "1KiB..64MiB";
-        /// The longest batch, compressed as it is: Kafka's `message.max.bytes`. A longer one is refused, and
-        /// so is one whose records come to more than 128 MiB.
+        /// The maximum batch size after compression: Kafka's `message.max.bytes`. A larger batch is
+        /// rejected, as is one whose records expand to more than 128 MiB.
         message_max: Size = "1048588B", "1KiB..32MiB";
-        /// The longest request: Kafka's `socket.request.max.bytes`. A longer one ends its connection.
+        /// The maximum request size: Kafka's `socket.request.max.bytes`. A larger request closes
+        /// its connection.
         request_max: Size = "100MiB", "1MiB..1GiB";
-        /// A log segment's length.
+        /// The size of a log segment.
         segment: Size = "64MiB", "4KiB..1GiB";
-        /// A log segment goes so long after this broker saw it closed, by time that passed while it was up;
-        /// 0: never. Kafka's `log.retention.ms`.
+        /// A log segment is deleted this long after the broker saw it closed, counting only the
+        /// broker's uptime; 0 means never. Kafka's `log.retention.ms`.
         retention: Duration = "0ns", "0ns..36500d";
-        /// The oldest segments of a log go while so many bytes are left without them; 0: never. Kafka's
-        /// `log.retention.bytes`.
+        /// A log's oldest segments are deleted as long as this many bytes remain without them; 0
+        /// means never. Kafka's `log.retention.bytes`.
         retention_bytes: Size = "0B", "0B..1024TiB";
-        /// How often it is looked for segments that are to go.
+        /// How often the broker checks for segments to delete.
         retention_check: Duration = "5min", "1ms..1d";
         /// Bytes of log between two entries of a segment's index.
         index_interval: Size = "4KiB", "64B..1MiB";
-        /// Memory for recent batches of all partitions, out of which followers and consumers read them; a
-        /// partition keeps 8 MiB at most.
+        /// The memory for caching recent batches of all partitions, from which followers and
+        /// consumers read. Each partition caches at most 8 MiB.
         recent_max: Size = "64MiB", "0B..1TiB";
-        /// Idempotent producers that a partition remembers. What one sends again that was forgotten
-        /// meanwhile is stored twice.
+        /// The number of idempotent producers that a partition tracks. A retry from an evicted
+        /// producer is stored twice.
         max_producers: u64 = "10000", "1..1000000";
         /// How long the first members of a consumer group wait for others: Kafka's
         /// `group.initial.rebalance.delay.ms`.
         group_initial_delay: Duration = "3s", "0ns..1min";
-        /// The shortest session that a group's member may ask for: Kafka's `group.min.session.timeout.ms`.
+        /// The minimum session timeout that a group member may request: Kafka's
+        /// `group.min.session.timeout.ms`.
         group_session_min: Duration = "6s", "1ms..1h";
-        /// The longest: `group.max.session.timeout.ms`.
+        /// The maximum session timeout that a group member may request: Kafka's
+        /// `group.max.session.timeout.ms`.
         group_session_max: Duration = "30min", "1ms..1d";
-        /// How long a group without members keeps what it has committed; time in which no broker was up does
-        /// not count. Kafka's `offsets.retention.minutes`.
+        /// How long an empty group keeps its committed offsets, excluding time when no broker was
+        /// up. Kafka's `offsets.retention.minutes`.
         offsets_retention: Duration = "7d", "1s..3650d";
-        /// Connections of clients.
+        /// The maximum number of client connections.
         max_connections: u64 = "1000", "1..100000";
-        /// Requests of a connection that wait for their answer.
+        /// The maximum number of requests per connection that are waiting for a response.
         max_in_flight: u64 = "100", "1..100000";
-        /// A connection that says nothing for so long is closed.
+        /// A connection is closed after being idle for this long.
         idle_timeout: Duration = "10min", "100ms..1d";
-        /// Threads that serve requests.
+        /// The number of threads that serve requests.
         workers: u64 = "4", "1..16";
-        /// The queue and the batch of the group commit: how many writes may wait, how many go to one sync,
-        /// and how long the first waits at most where `wal_commit` is `window`.
+        /// The group commit preset. It sets the queue capacity, the number of writes per fsync and,
+        /// if `wal_commit` is `window`, the maximum wait of the first write.
         wal_profile: WalProfile = "high";
-        /// Writes that may wait in that queue; 0: as many as the profile says.
+        /// The capacity of the group commit queue, in writes; 0 uses the value from `wal_profile`.
         wal_queue: u64 = "0", "0..10000000";
-        /// The longest wait; 0: as long as the profile says.
+        /// The maximum wait for a group commit; 0 uses the value from `wal_profile`.
         wal_wait: Duration = "0ns", "0ns..10s";
-        /// Whether a write starts the next sync itself, or waits for the end of the window.
+        /// Whether a write triggers the next fsync itself (`notify`) or waits for the end of the
+        /// window (`window`).
         wal_commit: WalCommit = "notify";
-        /// How many records a log takes before they are synced: Kafka's `log.flush.interval.messages`. 1:
-        /// each is synced before it counts as written; 0: none is, as most of Kafka's clusters run. The
-        /// system writes them back some time later, and a power loss takes what it has not.
+        /// The number of records that a log accepts before an fsync: Kafka's
+        /// `log.flush.interval.messages`. With 1, each record is fsynced before it counts as
+        /// written. With 0 none is, as in most Kafka clusters: the OS writes records back later,
+        /// and a power loss drops those it has not written.
         log_flush_messages: u64 = "1", "0..1000000000000";
-        /// How long records wait at most for that, where they wait: `log.flush.interval.ms`; 0: as long as it
-        /// takes.
+        /// The maximum time that records wait for a deferred fsync: Kafka's
+        /// `log.flush.interval.ms`; 0 means no limit.
         log_flush_interval: Duration = "0ns", "0ns..1d";
-        /// Whether a broker that was not stopped properly counts for what it had, as long as it has files,
-        /// or only once it has copied what others have (KIP-966). Then nothing becomes visible either while
-        /// fewer replicas are in sync than `min_insync_replicas`. Worth it where records are not synced at
-        /// once.
+        /// Whether a broker's replicas are trusted after an unclean shutdown as long as it has
+        /// files (`trusted`), or only once it has caught up with the others (`distrusted`,
+        /// KIP-966). With `distrusted`, no records become visible while fewer than
+        /// `min_insync_replicas` replicas are in sync. Useful when records are not fsynced
+        /// immediately.
         unclean_stop: UncleanStop = "trusted";
-        /// What a write does if another holds the queue: it waits for it, or is refused.
+        /// What a write does when another write holds the queue's lock: wait (`await`) or be
+        /// rejected (`try_lock`).
         backpressure: Backpressure = "await";
         /// What acks=all waits for: every in-sync replica, or two replicas besides the leader.
         quorum: Quorum = "isr";
-        /// Whether who waits for replicas is noted before or after they can see the records.
+        /// Whether a request that waits for replication is registered `before` or `after` followers
+        /// can see its records.
         register: Register = "before";
-        /// Whether a follower syncs what it fetched together, or batch by batch.
+        /// Whether a follower fsyncs fetched batches together (`grouped`) or one at a time
+        /// (`serial`).
         follower_apply: FollowerApply = "grouped";
-        /// How often a broker looks who leads what; 0: it is told.
+        /// How often a broker polls the metadata for leader changes; with 0 it is notified of them
+        /// instead.
         discovery_interval: Duration = "0ns", "0ns..1h";
-        /// Whether a broker learns from the metadata which partitions it should follow; off as with a
-        /// replicator of metadata that was given no peers.
+        /// Whether a broker learns from the metadata which partitions to follow. `off` models a
+        /// metadata replicator that was configured without peers.
         metadata_replication: bool = "on";
-        /// Where a leader has its high watermark from after a start: from its in-sync replicas, or from the
-        /// metadata.
+        /// Where a leader gets its high watermark after starting: from its in-sync replicas, or
+        /// from the metadata.
         watermark_from: WatermarkFrom = "replicas";
-        /// How the metadata learn of it: not at all; before a record is acknowledged; by a task for each
-        /// batch; in this broker's memory only; or now and then.
+        /// How the high watermark is written to the metadata: never (`none`), before a record is
+        /// acknowledged (`logged`), by a task per batch (`spawned`), only in this broker's memory
+        /// (`direct`) or periodically (`background`).
         watermark_update: WatermarkUpdate = "none";
-        /// How often, where it is now and then.
+        /// The update interval if `watermark_update` is `background`.
         watermark_interval: Duration = "5s", "10ms..1h";
-        /// A full-text index of what is produced, made at once: none; one for each broker; or in a folder
-        /// that all brokers share.
+        /// Real-time full-text indexing of produced records: none (`off`), one index per broker
+        /// (`on`), or in a directory that all brokers share (`shared`).
         indexer: Index = "off";
-        /// Whether the index goes to a device of its own or to that of the log.
+        /// Whether the index is on its own device or on the log's device.
         indexer_device: IndexDevice = "own";
-        /// Whether indexing steps back while the queue of the group commit is more than half full.
+        /// Whether indexing backs off (`dynamic`) while the group commit queue is more than half
+        /// full.
         indexer_priority: IndexPriority = "fixed";
-        /// Lines that the way of a request through the broker logs; each is formatted.
+        /// The number of log lines that the broker formats for each request.
         hot_log_lines: u64 = "0", "0..100";
     }
 }
@@ -176,7 +191,7 @@ impl raft_driver::Own for Own {
     }
 }
 
-/// The usual settings but for these.
+/// Returns the default settings with `changes` applied.
 #[cfg(test)]
 pub(crate) fn own(changes: &[(&str, &str)]) -> Own {
     use host::settings::Settings;
@@ -191,7 +206,7 @@ mod tests {
     use host::settings::Settings;
 
     #[test]
-    fn keys_are_one_flat_list_without_doubles() {
+    fn keys_are_unique() {
         let mut names: Vec<&str> = Config::fields().iter().map(|f| f.name).collect();
         names.sort_unstable();
         let all = names.len();
@@ -200,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_contradicts_itself_is_refused() {
+    fn contradictory_settings_are_rejected() {
         let mut config = Config::default();
         assert!(config.validate().is_ok());
         config.set("session_timeout", "3s").unwrap();

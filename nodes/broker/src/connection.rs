@@ -1,12 +1,12 @@
-//! A connection of whoever asks: a client, a follower, another broker. Two tasks on one worker thread:
-//! one reads requests, one answers them in their order. Records enter the log while requests are read, so
-//! those of one connection come to lie in their order, and many wait for replicas at a time; every other
-//! request is served when its turn to be answered has come. A request costs no task and no channel of its
-//! own.
+//! The server side of a connection from a client, a follower or another broker. Two tasks share one
+//! worker thread: one reads requests, and the other responds in request order. Records are appended
+//! as requests are read, so a connection's records stay in order and many can wait for replication
+//! concurrently. Every other request is served when it reaches the head of the queue. No task or
+//! channel is allocated per request.
 //!
-//! Whoever is broken or hostile costs no more than the connection: a frame that is no request ends it, so
-//! does silence beyond `idle_timeout`; requests that wait for their answer are bounded in number and
-//! bytes, and nothing more is read until some have left.
+//! A broken or hostile peer can affect only its own connection. A malformed request closes the
+//! connection, as does being idle for `idle_timeout`. Pending requests are limited in count and
+//! bytes, and reading pauses at either limit.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -25,13 +25,13 @@ use crate::wire::{self, Malformed};
 #[derive(Default)]
 struct State {
     turns: VecDeque<(Turn, u64)>,
-    /// Requests whose answer has not left, and their bytes.
+    /// The number and total size of the requests whose response has not been sent.
     waiting: u64,
     bytes: u64,
     ended: bool,
 }
 
-/// The requests of a connection that wait for their turn.
+/// A connection's queue of requests that are waiting for a response.
 #[derive(Default)]
 pub(crate) struct Line {
     state: Mutex<State>,
@@ -49,7 +49,7 @@ impl Line {
         self.more.notify_one();
     }
 
-    /// What has gathered is answered, and then the connection ends.
+    /// Ends the connection after the queued requests have been served.
     pub(crate) fn finish(&self) {
         self.state.lock().ended = true;
         self.more.notify_one();
@@ -69,7 +69,7 @@ impl Line {
         }
     }
 
-    /// An answer has left.
+    /// Releases the space of a request whose response has been sent.
     fn left(&self, bytes: u64) {
         let mut state = self.state.lock();
         state.waiting -= 1;
@@ -78,7 +78,7 @@ impl Line {
         self.room.notify_one();
     }
 
-    /// Completes when one more request may wait.
+    /// Waits until the queue has room for another request.
     async fn has_room(&self, most: u64, most_bytes: u64) {
         loop {
             {
@@ -92,7 +92,7 @@ impl Line {
     }
 }
 
-/// Reads requests until whoever asks goes or breaks the rules.
+/// Reads requests until the peer disconnects, goes idle or violates the protocol.
 pub(crate) async fn receive(
     broker: Arc<Broker>,
     thread: Thread,
@@ -102,7 +102,7 @@ pub(crate) async fn receive(
     let clock = broker.host.clock();
     let own = &broker.own;
     let most_bytes = broker.limits.waiting();
-    // Set anew for each frame; an alarm that is only put off costs nothing.
+    // Reset for each request. Postponing an alarm is free.
     let mut alarm = clock.alarm();
     loop {
         alarm.set(clock.now() + own.idle_timeout);
@@ -127,7 +127,7 @@ pub(crate) async fn receive(
     }
 }
 
-/// Reads one request, and enters what it wants to enter.
+/// Decodes one request and, if it is a Produce, appends its records.
 async fn read(broker: &Arc<Broker>, thread: &Thread, frame: Chunks) -> Entry {
     let kind = serve::work_of(&frame);
     let work = Work { kind, bytes: frame.len() };
@@ -144,7 +144,7 @@ async fn read(broker: &Arc<Broker>, thread: &Thread, frame: Chunks) -> Entry {
     }
 }
 
-/// Answers requests in their order, until the connection breaks or the line ends.
+/// Responds to requests in order, until the connection breaks or the queue is finished.
 pub(crate) async fn answer(
     broker: Arc<Broker>,
     thread: Thread,
@@ -162,7 +162,7 @@ pub(crate) async fn answer(
                 }
             }
             Ok(None) => {}
-            // An answer that cannot be said in the version that was asked for.
+            // The response cannot be encoded in the requested version.
             Err(_) => return,
         }
         line.left(bytes);
@@ -190,9 +190,9 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_answered_in_their_order_and_the_last_before_the_end() {
+    fn requests_are_served_in_order_and_drained_before_close() {
         let line = Line::default();
-        assert_eq!(next(&line), None, "nobody has asked");
+        assert_eq!(next(&line), None, "the queue is empty");
         line.push(turn("one"), 10);
         line.push(turn("two"), 10);
         line.finish();
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_takes_room_until_its_answer_has_left() {
+    fn request_holds_space_until_response_is_sent() {
         let line = Line::default();
         line.push(turn("one"), 60);
         assert!(at_once(line.has_room(2, 100)).is_some());
@@ -209,7 +209,7 @@ mod tests {
         assert!(at_once(line.has_room(3, 100)).is_none(), "too many bytes");
         assert!(at_once(line.has_room(2, 1000)).is_none(), "too many requests");
         assert!(next(&line).is_some());
-        assert!(at_once(line.has_room(2, 1000)).is_none(), "its answer has not left");
+        assert!(at_once(line.has_room(2, 1000)).is_none(), "the response has not been sent");
         line.left(60);
         assert!(at_once(line.has_room(2, 1000)).is_some());
     }

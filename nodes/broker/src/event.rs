@@ -1,9 +1,10 @@
-//! What a broker says beside what the consensus of its metadata says: the life of its partitions, and what
-//! became durable, visible and acknowledged. Checks rest on these facts; each is recorded at the moment at
-//! which it begins to hold for others. Offsets of a range are inclusive; an end is the offset after the last.
+//! The events that a broker emits in addition to those of its metadata Raft group: partition
+//! lifecycle, and which records became durable, visible and acknowledged. Checks rely on these
+//! events, so each is emitted at the moment its effect becomes observable. `first` and `last`
+//! offsets are inclusive, and `end` is exclusive.
 //!
-//! Left out: what the metadata say, as far as every broker comes to it by the same log: a leader is told by
-//! `LeaderBegins`, by the broker that leads.
+//! There are no events for metadata that every broker derives from the same log. For example, only
+//! the new leader reports a leader change, with `LeaderBegins`.
 
 mod group;
 mod producer;
@@ -14,8 +15,8 @@ use crate::place::Place;
 pub use group::GroupEvent;
 pub use producer::ProducerEvent;
 
-/// Adds what many facts have in common, before their own fields: the partition, the leader's epoch, whose
-/// records. Facts in brackets are taken as they are.
+/// Wraps `host::events!` and prepends common fields to each event: the partition, the leader epoch,
+/// and the client and its record range. Events in square brackets are passed through unchanged.
 macro_rules! events {
     (
         $(#[doc = $about:literal])*
@@ -38,15 +39,15 @@ macro_rules! events {
                         /// The partition.
                         $place: Place,
                         $(
-                            /// The leader's epoch.
+                            /// The leader epoch.
                             $epoch: i32,
                         )?
                         $(
-                            /// The number of the client that wrote them.
+                            /// The number of the client that produced the records.
                             $client: u64,
-                            /// The first record.
+                            /// The index of the first record.
                             $first: u64,
-                            /// How many.
+                            /// The number of records.
                             $count: u64,
                         )?
                     )?
@@ -62,125 +63,129 @@ fn list(brokers: &[i32]) -> String {
     brokers.iter().map(|b| format!("n{b}")).collect::<Vec<_>>().join(" ")
 }
 
-/// A number behind `before`, or what stands for a negative one.
+/// Formats `number` after `prefix`, or returns `negative` if the number is negative.
 fn named(number: i32, before: &str, negative: &str) -> String {
     if number < 0 { negative.into() } else { format!("{before}{number}") }
 }
 
 events! {
-    /// A fact about a broker.
+    /// An event emitted by a broker.
     pub enum BrokerEvent: "broker" [
         /// Clients can connect.
         Serving = "serving" => Detail, "serves clients";
     ] {
-        /// The controller knows this boot of the broker; `epoch` is larger at each registration.
+        /// The controller has registered this boot of the broker. `epoch` increases with each
+        /// registration.
         Registered = "registered" {
             /// The broker's epoch.
             epoch: i64,
         } => Detail, "is registered, broker epoch {epoch}";
-        /// This broker, which leads the metadata's group, holds a broker for gone.
+        /// This broker, as the controller, fenced a broker that it considers down.
         Fenced = "fenced" {
-            /// Which.
+            /// The fenced broker.
             broker: i32,
         } => Story, "fences n{broker}";
-        /// It holds it for there again.
+        /// This broker, as the controller, unfenced a broker.
         Unfenced = "unfenced" {
-            /// Which.
+            /// The unfenced broker.
             broker: i32,
-        } => Story, "counts on n{broker} again";
-        /// A log was opened: it ends at `end`; `torn` bytes after that were no whole batch.
+        } => Story, "unfences n{broker}";
+        /// A log was opened. It ends at `end`, and `torn` trailing bytes did not form a complete
+        /// batch.
         LogOpened(place) = "log_opened" {
-            /// Its first offset.
+            /// The log start offset.
             start: i64,
-            /// The offset after its last.
+            /// The log end offset.
             end: i64,
-            /// Bytes that were dropped.
+            /// The number of bytes dropped.
             torn: u64,
-            /// Batches that were read to find that out.
+            /// The number of batches read during recovery.
             read: u64,
-        } => Detail, "{place} is {start}..{end}, {read} batches read, {torn} bytes dropped";
-        /// This broker leads the partition from here on.
+        } => Detail, "opens {place} with offsets {start}..{end}, {read} batches read, {torn} bytes dropped";
+        /// This broker became the partition's leader.
         LeaderBegins(place epoch) = "leader_begins" {
-            /// The end of its log.
+            /// The log end offset.
             end: i64,
-            /// Whether it was elected though it was not in sync.
+            /// Whether the broker was elected while out of sync.
             unclean: bool,
-            /// Brokers in sync.
+            /// The in-sync replicas.
             isr: Vec<i32>,
-        } => Story, "{}leads {place} in epoch {epoch} from {end}, in sync {}",
+        } => Story, "{}leads {place} in epoch {epoch} from offset {end}, ISR {}",
             if *unclean { "uncleanly " } else { "" }, list(isr);
-        /// This broker no longer leads the partition, as far as it knows.
-        LeaderEnds(place epoch) = "leader_ends" {} => Story, "led {place} in epoch {epoch}, no longer";
-        /// This broker follows a leader from here on.
+        /// This broker learnt that it no longer leads the partition.
+        LeaderEnds(place epoch) = "leader_ends" {} => Story, "stops leading {place} (epoch {epoch})";
+        /// This broker started following a leader.
         FollowerBegins(place epoch) = "follower_begins" {
             /// The leader.
             leader: i32,
-        } => Detail, "follows n{leader} in {place}, epoch {epoch}";
-        /// A batch is in this broker's log, durable or not; one that leads assigned its offsets.
+        } => Detail, "follows n{leader} for {place}, epoch {epoch}";
+        /// A batch was appended to this broker's log, but is not necessarily durable. The leader
+        /// assigned its offsets.
         Appended(place epoch) = "batch_appended" {
             /// Its first offset.
             first: i64,
             /// Its last offset.
             last: i64,
-            /// The batch's checksum: what the producer sent, whatever its place.
+            /// The batch's checksum, which identifies the producer's data regardless of its offset.
             crc: u32,
-            /// The idempotent producer; -1 if there is none.
+            /// The idempotent producer's id; -1 if there is none.
             producer: i64,
-            /// Its epoch.
+            /// The producer epoch.
             producer_epoch: i16 = untold,
-            /// The number of the first record.
+            /// The sequence number of the first record.
             sequence: i32,
             /// Whether this broker leads.
             leads: bool,
-        } => Fine, "{place} gets {first}..={last}, epoch {epoch}";
-        /// The log is durable up to that offset, which is the first that is not.
+        } => Fine, "appends {first}..={last} to {place}, epoch {epoch}";
+        /// The log is durable up to, but excluding, `end`.
         Synced(place) = "batches_synced" {
             /// The first offset that is not durable.
             end: i64,
-            /// Batches of this sync.
+            /// The number of batches in this fsync.
             batches: u64,
         } => Fine, "{place} durable before {end}, {batches} batches";
-        /// The log is written up to that offset, and the settings leave it to the system to sync that.
+        /// The log is written up to `end` without an fsync, because the settings leave writeback to
+        /// the OS.
         Unsynced(place) = "batches_left_unsynced" {
             /// The first offset that is not written.
             end: i64,
-        } => Fine, "{place} written before {end}, not synced";
-        /// What lies before an offset was deleted, and will not come back; the log may be empty then.
+        } => Fine, "{place} written before {end}, not fsynced";
+        /// The records before `start` were permanently deleted. The log may now be empty.
         LogStarts(place) = "log_starts" {
-            /// The first offset that counts.
+            /// The new log start offset.
             start: i64,
-        } => Detail, "{place} begins at {start}";
-        /// The log was cut: it ends at `end`.
+        } => Detail, "{place} now starts at offset {start}";
+        /// The log was truncated to `end`.
         Truncated(place) = "log_truncated" {
-            /// The first offset that is gone.
+            /// The first offset that was removed.
             end: i64,
-            /// The leader's epoch at which that was found.
+            /// The leader epoch in which the divergence was found.
             epoch: i32,
-        } => Story, "{place} cut to {end}, epoch {epoch}";
-        /// The topic was deleted, and this broker has nothing of it that was written before that epoch.
-        Deleted(place epoch) = "partition_deleted" {} => Story, "{place} has nothing before epoch {epoch}";
-        /// What consumers of this broker can read has a new end.
+        } => Story, "{place} truncated to offset {end}, epoch {epoch}";
+        /// The topic was deleted, and this broker holds none of its data from before `epoch`.
+        Deleted(place epoch) = "partition_deleted" {} => Story, "{place} deleted: no data remains from before epoch {epoch}";
+        /// This broker's high watermark changed.
         Watermark(place epoch) = "watermark" {
-            /// The first offset that they cannot read.
+            /// The first offset that consumers cannot read.
             end: i64,
             /// Whether this broker leads.
             leads: bool,
-        } => Fine, "{place} visible before {end}, epoch {epoch}";
-        /// This leader asked the controller for other in-sync replicas.
+        } => Fine, "{place} high watermark {end}, epoch {epoch}";
+        /// This leader asked the controller to change the in-sync replicas (ISR).
         IsrAsked(place epoch) = "isr_asked" {
-            /// The brokers that are to be in sync.
+            /// The proposed ISR.
             isr: Vec<i32>,
-        } => Detail, "asks for {} in sync, {place}", list(isr);
-        /// This leader counts with other in-sync replicas.
+        } => Detail, "requests ISR {} for {place}", list(isr);
+        /// This leader started using a new set of in-sync replicas (ISR).
         IsrChanged(place epoch) = "isr_changed" {
-            /// The brokers in sync.
+            /// The new ISR.
             isr: Vec<i32>,
-            /// The ends of its followers' logs, as it knows them, by broker.
+            /// Each follower's log end offset as known to the leader, by broker.
             ends: Vec<(i32, i64)> = untold,
             /// The high watermark.
             watermark: i64 = untold,
-        } => Story, "in sync: {}, {place}", list(isr);
-        /// A produce request is answered with success.
+        } => Story, "ISR is now {} for {place}", list(isr);
+        /// A produce request was acknowledged.
         Acked(place epoch) = "produce_acked" {
             /// The first offset.
             first: i64,
@@ -188,69 +193,70 @@ events! {
             last: i64,
             /// 0, 1, or -1 for all.
             acks: i16,
-            /// How many replicas are in sync, as the leader knows.
+            /// The number of in-sync replicas known to the leader.
             isr: u32 = untold,
-            /// How many have to be.
+            /// The required number of in-sync replicas.
             min_isr: u32 = untold,
-            /// Whether it is the answer to a repetition of what was in the log already.
+            /// Whether the request was a duplicate of a batch already in the log.
             repeated: bool,
         } => Fine, "{place} {first}..={last} acknowledged, acks={}", named((*acks).into(), "", "all");
-        /// A batch was refused.
+        /// A batch was rejected.
         Refused(place) = "produce_refused" {
             /// Kafka's error code.
             code: i16,
-            /// Why, in a word.
+            /// A short name for the reason.
             why: &'static str,
-        } => Detail, "{place} refused: {why} ({code})";
-        /// A fetch is answered with records.
+        } => Detail, "rejects a batch for {place}: {why} (error {code})";
+        /// A fetch returned records.
         Served(place epoch) = "records_served" {
             /// The first offset.
             first: i64,
             /// The last offset.
             last: i64,
-            /// The broker that follows, or -1 for a consumer.
+            /// The follower's broker id, or -1 for a consumer.
             to: i32,
-            /// The high watermark that the answer names.
+            /// The high watermark in the response.
             watermark: i64,
-        } => Fine, "{place} {first}..={last} to {}", named(*to, "n", "a consumer");
-        /// Who waited for replicas gave up.
+        } => Fine, "serves {place} {first}..={last} to {}", named(*to, "n", "a consumer");
+        /// A request timed out waiting for replication.
         WaitExpired(place) = "wait_expired" {
-            /// The offset that would have had to be replicated.
+            /// The end offset that had to be replicated.
             end: i64,
-        } => Story, "{place}: {end} not replicated in time";
-        /// A replica's answer came for an offset for which nobody was noted.
+        } => Story, "{place}: timed out waiting for replication up to offset {end}";
+        /// A replica acknowledged an offset for which no waiter was registered.
         AckUntracked(place) = "ack_untracked" {
-            /// The end of that replica's log.
+            /// The replica's log end offset.
             end: i64,
-        } => Detail, "{place}: nobody waits for {end}";
-        /// The full-text index of a topic was extended.
+        } => Detail, "{place}: no waiter is registered for offset {end}";
+        /// Records were added to a topic's full-text index.
         Indexed = "indexed" {
-            /// How many records.
+            /// The number of records.
             records: u64,
-            /// How many bytes were written.
+            /// The number of bytes written.
             bytes: u64,
         } => Fine, "indexed {records} records, {bytes} bytes";
-        /// It was not: another had its lock.
+        /// Indexing could not proceed because another writer held the index lock.
         IndexLockBusy = "index_lock_busy" {
-            /// Whose topic.
+            /// The topic being indexed.
             topic: Arc<str>,
         } => Detail, "index of {topic}: lock busy";
-        /// The metadata learnt a high watermark.
+        /// A high watermark was recorded in the metadata.
         WatermarkNoted(place) = "watermark_noted" {
             /// The first offset that consumers cannot read.
             end: i64,
-            /// How long that held up the request; or, where a task does it, the thread of that task.
+            /// How long the update delayed the request or, if a separate task performs it, that
+            /// task's thread.
             ns: u64,
-        } => Fine, "metadata know {place} before {end}";
-        /// The disk has no room for a log, which waits for some.
-        LogFull(place) = "log_full_waits" {} => Story, "no room for {place}";
-        /// There is room again, and the log is written.
-        LogRoom(place) = "log_has_room" {} => Story, "room again for {place}";
-        /// A producer was given an id.
+        } => Fine, "high watermark {end} of {place} recorded in the metadata";
+        /// The disk is full, and a log is waiting for free space.
+        LogFull(place) = "log_full_waits" {} => Story, "disk full: cannot write {place}";
+        /// Disk space is available again, and the log resumes writing.
+        LogRoom(place) = "log_has_room" {} => Story, "disk space available again for {place}";
+        /// A producer id was allocated.
         ProducerBegins = "producer_begins" {
             /// The id.
             producer: i64,
-        } => Detail, "producer {producer} begins";
+        } => Detail, "allocates producer id {producer}";
     }
     impl {
         fn warns(&self) -> bool {
@@ -260,8 +266,8 @@ events! {
 }
 
 events! {
-    /// What a client of brokers records: batches that it sent and what it was told, and what it read. Records
-    /// are named by their producer's number in the run and counted by it.
+    /// An event emitted by a broker client: a batch sent, its outcome, or records read. A record is
+    /// identified by its producer's client number and an index that the producer assigns.
     pub enum RecordEvent: "records" {
         /// Records were sent for the first time.
         Sent(place; client first count) = "records_sent" {
@@ -269,42 +275,42 @@ events! {
             acks: i16,
             /// Whether the producer is idempotent.
             idempotent: bool = untold,
-            /// When the first of them was handed to the producer, on this host's monotonic clock.
+            /// When the first record was submitted to the producer, on this host's monotonic clock.
             since_ns: u64 = untold,
-        } => Fine, "c{client} sends {count} records from {first} to {place}";
-        /// They were acknowledged; with acks = 0 they were handed to the connection.
+        } => Fine, "c{client} sends {count} records from #{first} to {place}";
+        /// Records were acknowledged or, with acks = 0, handed to the connection.
         Told(place; client first count) = "records_told" {
-            /// The first offset; -1 if the broker does not say.
+            /// The base offset; -1 if the broker did not report one.
             offset: i64,
             /// 0, 1, or -1 for all.
             acks: i16 = untold,
             /// How many times they were sent.
             attempts: u64,
-        } => Fine, "c{client}: {count} from {first} acknowledged at {offset} of {place}";
-        /// They were not.
+        } => Fine, "c{client}: {count} records from #{first} acknowledged at offset {offset} of {place}";
+        /// Records were not acknowledged.
         Failed(place; client first count) = "records_failed" {
-            /// Kafka's error code; 0 if there was no answer.
+            /// Kafka's error code; 0 if there was no response.
             code: i16,
-            /// Whether they may be in the log all the same.
+            /// Whether the records may nevertheless be in the log.
             unknown: bool,
             /// How many times they were sent; 0 if they expired in the producer's queue.
             attempts: u64,
-        } => Detail, "c{client}: {count} from {first} to {place} {} ({code})",
+        } => Detail, "c{client}: {count} records from #{first} to {place}: {} (error {code})",
             if *unknown { "unknown" } else { "failed" };
         /// Consecutive records of one client were read.
         Read(place; client first count) = "records_read" {
             /// The first offset.
             offset: i64,
-            /// The high watermark that came with them.
+            /// The high watermark in the fetch response.
             watermark: i64,
-            /// Whether it is the reading back after the run.
+            /// Whether this read is part of the read-back after the run.
             back: bool,
-        } => Fine, "{count} of c{client} from {first} at {offset} of {place}";
-        /// The reading back of a partition reached its end.
+        } => Fine, "reads {count} records of c{client} from #{first} at offset {offset} of {place}";
+        /// The read-back of a partition reached its end.
         ReadAll(place) = "partition_read" {
-            /// Its first offset.
+            /// The log start offset.
             start: i64,
-            /// The offset after its last.
+            /// The offset after the last record.
             end: i64,
         } => Fine, "{place} reads back as {start}..{end}";
         /// A partition could not be read back.

@@ -1,18 +1,21 @@
-//! A follower: for every leader one task, one connection, and one request at a time that names all
-//! partitions which this broker follows it in. Where it asks is what its own disk holds, so its next
-//! request is its acknowledgement of the last answer. A leader whose log parts from this one's says so,
-//! and this log is cut. What the leader has deleted goes here as well; a log that ends before what the leader
-//! has left begins anew there.
+//! Follower replication. Each leader gets one task, one connection and one fetch at a time, which
+//! covers all partitions that this broker follows from it. The fetch offset is the end of the
+//! follower's durable log, so each request acknowledges the previous response. If the leader
+//! reports that the logs diverge, the follower truncates its log. Records that the leader has
+//! deleted are deleted here too, and a log that ends before the leader's log start offset restarts
+//! at that offset.
 //!
-//! An answer is owed once the leader has waited for records. If it does not come, the leader may be
-//! slow, with its disk or with many bytes, or one of the two may be cut off. A short question tells:
-//! the leader's machine confirms it however busy the leader is, and if it does not, the connection is
-//! given up.
+//! A response is due once the fetch's wait time has passed. If it is late, either the leader is
+//! slow (a slow disk or a large response) or the network is partitioned. A small probe request
+//! distinguishes the two: the leader's host acknowledges it however busy the leader is. If it does
+//! not, the connection is closed.
 //!
-//! Applied `grouped`, an answer goes to all logs, and then their syncs are awaited together; applied
-//! `serial`, a request brings one batch of one partition, which is synced before the next is asked for. A
-//! partition that the leader cannot serve yet rests for a moment, and the others go on. Left out:
-//! sessions of fetches, several fetchers for one leader.
+//! With `follower_apply` set to `grouped`, a response is appended to all logs and their fsyncs are
+//! awaited together. With `serial`, each request fetches one batch of one partition, which is
+//! fsynced before the next request. A partition that the leader cannot serve yet backs off briefly
+//! while the others continue.
+//!
+//! Not supported: fetch sessions, several fetchers per leader.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -37,24 +40,24 @@ use crate::place::Place;
 use crate::replica::{Common, Replica};
 use crate::wire::{Fetched, FetchedPartition, Fetching, topic_name};
 
-/// The version of Fetch that brokers talk among themselves.
+/// The Fetch version used between brokers.
 const VERSION: i16 = 12;
-/// The tagged field of a follower's request that holds the epoch of its registration, in big endian. Kafka
-/// has a field for it from version 15 on, where topics have no names any more.
+/// The tagged field of a follower's fetch that holds its broker epoch, in big endian. Kafka has a
+/// field for this only from version 15, which no longer identifies topics by name.
 pub(crate) const BOOT_TAG: i32 = 1000;
-/// The most bytes of one partition.
+/// The maximum number of bytes fetched per partition.
 const PARTITION_MAX: i32 = 1 << 20;
 
-/// A partition that is followed, and the epoch in which it is.
+/// A followed replica and its leader epoch.
 type Followed = (Arc<Replica>, i32);
 
-/// What is fetched from one leader.
+/// Replicates partitions from one leader.
 pub(crate) struct Fetcher {
     common: Arc<Common>,
     leader: i32,
     addr: Option<Addr>,
     thread: Thread,
-    /// How long a request waits for records, and how long its answer may take beside that.
+    /// How long a fetch waits for records, and how much longer its response may take.
     wait: Duration,
     patience: Duration,
     max: i32,
@@ -64,25 +67,25 @@ pub(crate) struct Fetcher {
     changed: Notify,
 }
 
-/// Where the rounds over one connection are.
+/// The state kept between fetches on one connection.
 #[derive(Default)]
 struct Course {
-    /// Partitions that rest, and until when.
+    /// The partitions that are backing off, and until when.
     rests: BTreeMap<Place, Mono>,
-    /// Counts the rounds: where an answer brings one batch, each partition is first in its turn.
+    /// Counts fetches. In `serial` mode it rotates which partition is requested first.
     round: usize,
 }
 
-/// How a round ended.
+/// The outcome of one fetch.
 enum Round {
     Done,
-    /// There is something else to fetch.
+    /// The set of followed partitions changed.
     Changed,
     Broken,
 }
 
 impl Fetcher {
-    /// Starts fetching from a leader; there is nothing to fetch yet.
+    /// Starts a fetcher for `leader`, initially with no partitions.
     pub(crate) fn start(common: &Arc<Common>, own: &Own, leader: i32) -> Arc<Fetcher> {
         let member = u64::try_from(leader).ok().and_then(|id| common.members.get(id));
         let fetcher = Arc::new(Fetcher {
@@ -102,7 +105,7 @@ impl Fetcher {
         fetcher
     }
 
-    /// From now on it is these.
+    /// Replaces the set of followed partitions.
     pub(crate) fn set(&self, list: Vec<Followed>) {
         let mut now = self.list.lock();
         let names = |list: &[Followed]| -> Vec<_> {
@@ -132,7 +135,8 @@ impl Fetcher {
             let host = &self.common.host;
             if let Ok(channel) = Channel::dial(host, &self.thread, addr, "follower", longest).await
             {
-                // It may have been cut off; its answer may take longer (see `answer`).
+                // Detect a network partition quickly. The response itself may take longer (see
+                // `fetch_with_probes`).
                 channel.give_up_after(longest);
                 let mut course = Course::default();
                 loop {
@@ -152,7 +156,7 @@ impl Fetcher {
         }
     }
 
-    /// One request and what its answer brings.
+    /// Sends one fetch and applies its response.
     async fn round(&self, channel: &Channel, Course { rests, round }: &mut Course) -> Round {
         let clock = self.common.host.clock();
         let list = self.list();
@@ -161,7 +165,8 @@ impl Fetcher {
         }
         if !self.common.rules.plants.follower_acks_before_sync {
             for (replica, _) in &list {
-                // A log that was cut meanwhile has another end, and one that failed ends the broker.
+                // Errors can be ignored: a log truncated meanwhile has a new end, and a failed log
+                // stops the broker.
                 let _ = replica.log.durable_to(replica.log.end()).await;
             }
         }
@@ -206,8 +211,9 @@ impl Fetcher {
         }
     }
 
-    /// Asks for what the leader has, or will have within `wait`. While the answer is late it is asked,
-    /// ever less often, what nobody needs to know: what is not confirmed ends the connection.
+    /// Fetches the records that the leader has, or receives within `wait`. While the response is
+    /// overdue, sends ApiVersions probes at growing intervals. An unacknowledged probe closes the
+    /// connection.
     async fn answer(
         &self,
         channel: &Channel,
@@ -243,7 +249,7 @@ impl Fetcher {
                 true => replica.log.end(),
                 false => replica.log.durable(),
             };
-            // Who has lost nothing says nothing of it.
+            // Send -1 if no records have been deleted.
             let start = Some(replica.log.start()).filter(|start| *start > 0).unwrap_or(-1);
             let partition = FetchPartition::default()
                 .with_partition(replica.place.partition as i32)
@@ -270,7 +276,7 @@ impl Fetcher {
             .with_unknown_tagged_field(BOOT_TAG, Bytes::copy_from_slice(&boot.to_be_bytes()))
     }
 
-    /// Applies an answer. The partitions that are to rest.
+    /// Applies a fetch response. Returns the partitions that must back off.
     async fn apply(&self, answer: Fetched, asked: &[Followed]) -> Vec<Place> {
         let mut rests = Vec::new();
         let whole = answer.records();
@@ -283,7 +289,8 @@ impl Fetcher {
                 let Some((replica, epoch)) = found else { continue };
                 let start = part.start;
                 match self.take(replica, *epoch, (part, whole)).await {
-                    // The rest of it goes once this log has what follows.
+                    // Advance the log start offset. Any remainder is deleted once this log has the
+                    // records after it.
                     Ok(()) if start > replica.log.start() => {
                         let _ = replica.log.begin_at(start).await;
                     }
@@ -295,7 +302,8 @@ impl Fetcher {
         rests
     }
 
-    /// What an answer with records of `whole` bytes brings to one partition; an error lets it rest.
+    /// Applies one partition's part of a response that has `response_bytes` bytes of records in
+    /// total. An error makes the partition back off.
     async fn take(
         &self,
         replica: &Replica,
@@ -319,15 +327,15 @@ impl Fetcher {
         let records = part.records;
         if !records.is_empty() {
             let bytes = records.len();
-            // Records that came in pieces are in memory of their own.
+            // Records that arrived in several chunks have their own allocation.
             let whole = if records.parts().count() == 1 { whole } else { 0 };
             let read = || batch::batches(records, Trust::Peer, &self.limits);
             let batches = self.thread.run(Work { kind: "crc32c", bytes }, read).await;
             let Ok(batches) = batches else { return refused() };
             let batches: Vec<_> =
                 batches.into_iter().map(|batch| batch.kept(bytes, whole)).collect();
-            // A leader that is deposed, and copies from the next one while it reads for us, sends what it
-            // has.
+            // A deposed leader that already follows its successor while serving this fetch can send
+            // batches from a later epoch.
             let later = batches.iter().any(|batch| batch.header().leader_epoch > epoch);
             if later && !self.common.rules.plants.epoch_unchecked {
                 return refused();
@@ -344,8 +352,8 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Waits for the disk after each batch, and not with the log to itself: another role need not wait for
-    /// that.
+    /// Appends batches one at a time and waits for each fsync. The log's lock is released during
+    /// the wait, so that a role change is not blocked.
     async fn append_each(
         &self,
         replica: &Replica,
@@ -369,7 +377,8 @@ impl Fetcher {
     }
 }
 
-/// How far this log agrees with the leader's, in which `epoch`, or the last one before it, ends at `end`.
+/// Returns the offset up to which this log matches the leader's. In the leader's log, `epoch` (or
+/// the last epoch before it) ends at `end`.
 fn shared_end(replica: &Replica, epoch: i32, end: i64) -> i64 {
     let (known, known_end) = replica.log.end_of_epoch(epoch);
     match known > epoch {

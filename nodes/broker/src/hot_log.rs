@@ -1,9 +1,9 @@
-//! Logging on the way of a request, as some brokers do it: `hot_log_lines` lines for each, every one with
-//! time, level, place, offset and size. They are really formatted and go to a ring that keeps the last of
-//! them, behind a lock that all threads share. What a line costs is charged to the thread that writes it,
-//! by the bytes of the text (Work `log_line`), so all lines of a request are one piece of work.
+//! Logging on the request hot path, as some brokers do it. Each request logs `hot_log_lines` lines
+//! with time, level, partition, offset and size. The lines are actually formatted, and the most
+//! recent are kept in a ring buffer behind a lock that all threads share. The logging thread is
+//! charged by bytes of text (work kind `log_line`), once for all lines of a request.
 //!
-//! Left out: where the lines go from there (a file, a terminal), which costs a system call each.
+//! Not modelled: writing the lines to a file or terminal, which costs one syscall each.
 
 use std::collections::VecDeque;
 use std::fmt::Write;
@@ -13,10 +13,10 @@ use host::{Clock, Host, Mutex, Thread, Wall, Work};
 
 use crate::place::Place;
 
-/// Lines that are kept.
+/// The number of lines in the ring buffer.
 const KEPT: usize = 256;
 
-/// What a request goes through; each line tells of one.
+/// The stages of a request, one per log line. Their lengths affect the simulated cost.
 const STEPS: [&str; 12] = [
     "request read",
     "request decoded",
@@ -32,7 +32,7 @@ const STEPS: [&str; 12] = [
     "answer written",
 ];
 
-/// The log of one broker. Cheap to clone.
+/// A broker's hot-path logger. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct HotLog {
     lines: u64,
@@ -41,12 +41,12 @@ pub(crate) struct HotLog {
 }
 
 impl HotLog {
-    /// Lines for each request; 0: there is no such log.
+    /// Creates a logger that writes `lines` lines per request; 0 disables it.
     pub(crate) fn new(host: &Host, lines: u64) -> HotLog {
         HotLog { lines, clock: host.clock(), ring: Arc::default() }
     }
 
-    /// The lines of one request, which took `bytes` to `place`, from `offset` on.
+    /// Logs the lines for one request that wrote `bytes` bytes to `place` at `offset`.
     pub(crate) async fn request(&self, thread: &Thread, place: &Place, offset: i64, bytes: u64) {
         if self.lines == 0 {
             return;
@@ -59,8 +59,8 @@ impl HotLog {
         thread.run(Work { kind: "log_line", bytes: written }, || ()).await;
     }
 
-    /// One line that somebody writes who holds a lock, if requests are logged at all: the work that it is,
-    /// for him to charge.
+    /// Logs one line for a caller that holds a lock, and returns the work that the caller must
+    /// charge. Returns `None` if logging is disabled.
     pub(crate) fn held(&self, place: &Place, offset: i64, bytes: u64) -> Option<Work> {
         if self.lines == 0 {
             return None;
@@ -69,7 +69,8 @@ impl HotLog {
         Some(Work { kind: "log_line", bytes })
     }
 
-    /// Formats a line into the oldest one's place; the answer is its length.
+    /// Formats a line into the ring buffer, replacing the oldest if it is full. Returns the line's
+    /// length.
     fn write(&self, wall: Wall, step: u64, place: &Place, offset: i64, bytes: u64) -> u64 {
         let mut ring = self.ring.lock();
         let mut text = match ring.len() < KEPT {
@@ -84,7 +85,7 @@ impl HotLog {
     }
 }
 
-/// One line.
+/// Formats one log line into `out`.
 pub(crate) fn line(out: &mut String, at: Wall, step: u64, place: &Place, what: (i64, u64)) {
     let micros = at.0 / 1_000 % 1_000_000;
     let seconds = at.0 / 1_000_000_000;
@@ -101,7 +102,7 @@ pub(crate) fn line(out: &mut String, at: Wall, step: u64, place: &Place, what: (
          broker::produce: {word} step={step} topic={topic} partition={partition} offset={offset} \
          bytes={bytes}"
     )
-    .expect("a string takes everything");
+    .expect("writing to a String cannot fail");
 }
 
 #[cfg(test)]
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_when_what_and_where() {
+    fn line_has_time_stage_and_partition() {
         let mut text = String::new();
         let at = Wall(951_782_400_000_000_000 + 3_723_004_005_000);
         line(&mut text, at, 4, &Place::new("bench", 2), (17, 256));

@@ -1,14 +1,18 @@
-//! The full-text index that some brokers extend with what is produced, at once: documents of a topic wait
-//! until there are 1,000 of them or a second has passed, and are then added under the index's lock and
-//! synced. Who finds the lock taken tries again, three times, and then drops the batch, as who steps back
-//! for the log does. The lock is a file that the operating system lets one writer have; brokers whose
-//! folder is the same (`shared`) get into each other's way there, and so does nobody else: it is no lock
-//! of the log's.
+//! The real-time full-text index that some brokers build from produced records. A topic's documents
+//! are buffered until there are 1,000 or a second has passed, then added under the index lock and
+//! fsynced. If the lock is busy, the indexer makes three attempts and then drops the batch. Backing
+//! off for a busy log is also limited to three times. The lock is an exclusive OS file lock,
+//! independent of the log's locks. Only brokers that use the same directory (`shared`) contend for
+//! it.
 //!
-//! What the index asks of its machine is real: work for each document on the thread `index`, bytes in
-//! segments, a sync for each batch, on the log's device or on one of its own. Left out: searching,
-//! merging of segments, and the inverted lists themselves: a segment holds as many bytes as they would.
-//! Source: the brokers of report `chronik_backpressure` and the writer of Tantivy, which they use.
+//! The load on the host is real: CPU work per document on the `index` thread, bytes written to
+//! segments, and one fsync per batch, on the log's device or a separate one.
+//!
+//! Not modelled: searching, segment merges, and the contents of the posting lists (a segment only
+//! has their size).
+//!
+//! Source: the brokers in the report `chronik_backpressure`, and Tantivy's index writer, which they
+//! use.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,21 +26,21 @@ use tokio::sync::Notify;
 use crate::config::{Index, IndexDevice, IndexPriority, Own};
 use crate::event::BrokerEvent;
 
-/// What the bytes are for.
+/// The I/O class of index writes.
 const CLASS: Class = Class("index");
-/// Documents of a topic that make a batch.
+/// The number of a topic's documents that fill a batch.
 const BATCH: u64 = 1_000;
-/// The longest that the first of them waits.
+/// The maximum time that a document waits for its batch to fill.
 const WAIT: Duration = Duration::from_secs(1);
-/// How often a batch is tried.
+/// The maximum number of attempts per batch.
 const TRIES: u32 = 3;
-/// How long who finds the lock taken waits, and how long who steps back for the log.
+/// The backoff when the lock is busy, and the backoff when the log is busy.
 const LOCK_WAIT: Duration = Duration::from_millis(50);
 const STEP_BACK: Duration = Duration::from_millis(100);
-/// What the index of so many bytes of documents takes, in percent.
+/// The index size as a percentage of the documents' size.
 const INDEX_PERCENT: u64 = 30;
 
-/// Documents of a topic that wait.
+/// A topic's documents that are waiting to be indexed.
 struct Waiting {
     since: Mono,
     records: u64,
@@ -45,31 +49,32 @@ struct Waiting {
 
 type Topics = BTreeMap<Arc<str>, Waiting>;
 
-/// How many writes wait for the log's sync, and how many may: for who steps back when it is half full.
+/// Returns the length and capacity of the log's group commit queue. The indexer backs off when it
+/// is more than half full.
 pub(crate) type Pressure = Arc<dyn Fn() -> (u64, u64) + Send + Sync>;
 
 struct Inner {
     host: Host,
     disk: Disk,
     thread: Thread,
-    /// Where segments lie, and where locks.
+    /// The directories for segments and for lock files.
     folder: &'static str,
     locks: &'static str,
     pressure: Option<Pressure>,
     topics: Mutex<Topics>,
-    /// Something came for a topic that had nothing, or filled a batch.
+    /// Notified when a topic gets its first pending documents or fills a batch.
     came: Notify,
 }
 
-/// The index of a broker, or of none. Cheap to clone.
+/// A broker's indexer, or `None` if indexing is off. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Indexer(Option<Arc<Inner>>);
 
-/// A topic whose batch is due, its records and their bytes.
+/// A batch that is ready to index: topic, record count and bytes.
 type Ripe = (Arc<str>, u64, u64);
 
 impl Indexer {
-    /// As configured; starts its task.
+    /// Creates the indexer and, if indexing is enabled, spawns its task.
     pub(crate) fn start(host: &Host, own: &Own, pressure: Pressure) -> Indexer {
         if own.indexer == Index::Off {
             return Indexer(None);
@@ -89,7 +94,7 @@ impl Indexer {
         Indexer(Some(inner))
     }
 
-    /// So many records of `topic` came, with values of so many bytes together. Never waits.
+    /// Queues `records` records of `topic` whose values total `bytes` bytes. Never blocks.
     pub(crate) fn add(&self, topic: &Arc<str>, records: u64, bytes: u64) {
         let Some(inner) = &self.0 else { return };
         let mut topics = inner.topics.lock();
@@ -107,7 +112,7 @@ impl Indexer {
 }
 
 impl Inner {
-    /// Takes one batch after another.
+    /// Indexes batches as they become ready.
     async fn work(self: Arc<Self>) {
         let mut segments: BTreeMap<Arc<str>, File> = BTreeMap::new();
         loop {
@@ -115,7 +120,7 @@ impl Inner {
             let (batch, next) = self.due(now);
             if let Some((topic, records, bytes)) = batch {
                 if self.batch(&mut segments, &topic, records, bytes).await.is_err() {
-                    // The next batch begins with files that are opened anew.
+                    // Reopen the files for the next batch.
                     segments.remove(&topic);
                 }
                 continue;
@@ -130,14 +135,15 @@ impl Inner {
         }
     }
 
-    /// A batch that is full or has waited, else when the next one has.
+    /// Takes a batch that is full or has waited long enough. If there is none, returns when the
+    /// next one will be ready.
     fn due(&self, now: Mono) -> (Option<Ripe>, Option<Mono>) {
         let mut topics = self.topics.lock();
         let ready = |w: &Waiting| w.records >= BATCH || now >= w.since + WAIT;
         let Some(topic) = topics.iter().find(|(_, w)| ready(w)).map(|(t, _)| t.clone()) else {
             return (None, topics.values().map(|w| w.since + WAIT).min());
         };
-        let waiting = topics.get_mut(&topic).expect("found");
+        let waiting = topics.get_mut(&topic).expect("the topic was just found in the map");
         let records = waiting.records.min(BATCH);
         let bytes = waiting.bytes * records / waiting.records;
         waiting.records -= records;
@@ -149,7 +155,7 @@ impl Inner {
         (Some((topic, records, bytes)), None)
     }
 
-    /// Adds a batch, or drops it once it was tried often enough.
+    /// Indexes a batch, or drops it if the lock is still busy after the last attempt.
     async fn batch(
         &self,
         segments: &mut BTreeMap<Arc<str>, File>,
@@ -194,7 +200,7 @@ impl Inner {
         format!("{}/{topic}/.writer.lock", self.locks)
     }
 
-    /// Whether the log has more to do than the index should add to.
+    /// Whether the log's queue is so full that indexing should back off.
     fn pressed(&self) -> bool {
         let load = self.pressure.as_ref().map(|pressure| pressure());
         load.is_some_and(|(waiting, room)| waiting > room / 2)
@@ -216,7 +222,7 @@ impl Inner {
     }
 }
 
-/// As many bytes as the inverted lists of a batch would have.
+/// Returns `bytes` zero bytes that stand in for a batch's posting lists.
 fn lists(bytes: u64) -> Chunks {
     static ZEROES: [u8; 1 << 16] = [0; 1 << 16];
     let mut left = bytes as usize;

@@ -1,4 +1,4 @@
-//! What is indexed, when, and who is kept waiting, on a real host and its files.
+//! Tests the indexer's batching, locking and backoff on a real host with real files.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// `(waiting, room)` is what the log says of its queue.
+    /// `queue` is the length and capacity that the log reports for its queue.
     fn new(name: &str, settings: &[(&str, &str)], queue: (u64, u64)) -> Bench {
         let dir = format!("wavetank-indexer-{name}-{}", std::process::id());
         let root = std::env::temp_dir().join(dir);
@@ -40,7 +40,7 @@ impl Bench {
         std::fs::metadata(self.root.join(file)).map_or(0, |m| m.len())
     }
 
-    /// How long it took until the file had so many bytes.
+    /// Waits until `file` is `bytes` bytes long and returns the elapsed time.
     fn until(&self, file: &str, bytes: u64) -> Duration {
         let begun = Instant::now();
         while self.len(file) != bytes {
@@ -50,7 +50,7 @@ impl Bench {
         begun.elapsed()
     }
 
-    /// Takes the lock; dropping the answer gives it back.
+    /// Acquires the lock. Dropping the returned file releases it.
     fn lock(&self, name: &'static str) -> File {
         let (tx, rx) = oneshot::channel();
         let disk = self.machine.host().disk();
@@ -80,7 +80,7 @@ fn off_does_nothing() {
 }
 
 #[test]
-fn a_full_batch_goes_at_once_and_the_rest_after_a_second() {
+fn full_batch_is_indexed_immediately_and_remainder_after_a_second() {
     let bench = Bench::new("batch", &[("indexer", "on")], (0, 1));
     bench.indexer.add(&topic(), 1_500, 150_000);
     let first = bench.until("volumes/index/t/segment", 30_000);
@@ -91,7 +91,7 @@ fn a_full_batch_goes_at_once_and_the_rest_after_a_second() {
 }
 
 #[test]
-fn who_finds_the_lock_taken_three_times_drops_the_batch() {
+fn batch_is_dropped_after_three_failed_lock_attempts() {
     let bench = Bench::new("busy", &[("indexer", "on"), ("indexer_device", "same")], (0, 1));
     let held = bench.lock("index/t/.writer.lock");
     bench.indexer.add(&topic(), 1_000, 100_000);
@@ -103,10 +103,10 @@ fn who_finds_the_lock_taken_three_times_drops_the_batch() {
     bench.end();
 }
 
-/// A batch that has found the lock taken is written once that is free. A machine may be so slow that it was
-/// tried three times by then, and dropped; not ten times running.
+/// A batch that finds the lock busy is written once the lock is free. On a slow host it may use up
+/// its three attempts first and be dropped, but not ten times in a row.
 #[test]
-fn brokers_of_one_folder_exclude_each_other_there() {
+fn shared_directory_lock_excludes_other_brokers() {
     let bench = Bench::new("shared", &[("indexer", "shared")], (0, 1));
     let written = (0..10).any(|_| {
         let held = bench.lock("common/index/t/.writer.lock");
@@ -117,12 +117,12 @@ fn brokers_of_one_folder_exclude_each_other_there() {
         std::thread::sleep(Duration::from_millis(500));
         bench.len("volumes/index/t/segment") > 0
     });
-    assert!(written, "whoever finds the lock taken gives up");
+    assert!(written, "the batch was never written after the lock was released");
     bench.end();
 }
 
 #[test]
-fn an_index_steps_back_three_times_for_a_log_that_is_busy() {
+fn indexer_backs_off_three_times_when_log_is_busy() {
     let dynamic = [("indexer", "on"), ("indexer_priority", "dynamic")];
     let bench = Bench::new("back", &dynamic, (6, 10));
     bench.indexer.add(&topic(), 1_000, 100_000);

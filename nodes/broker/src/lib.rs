@@ -1,10 +1,13 @@
-//! A broker of partitioned logs that speaks Kafka's protocol, whose metadata one Raft group keeps. Producers
-//! append batches to a partition's leader, followers fetch them as consumers do, and what every in-sync
-//! replica has made durable is visible. Batches are kept byte for byte as their producer made them.
+//! A Kafka-compatible broker of partitioned logs, with its metadata in one Raft group. Producers
+//! append batches to a partition's leader, and followers fetch them as consumers do. A record
+//! becomes visible once it is durable on every in-sync replica. Batches are stored byte for byte as
+//! the producer built them.
 //!
-//! [`run`] is the node, called at each boot; [`client`] talks to it over the same wire that real clients use.
-//! Where the brokers of documents 001 and 004 went other ways, a setting goes them too (`config`).
-//! Left out: transactions, quotas, authentication, compaction of topics.
+//! [`run`] is the node's entry point, called at each boot. [`client`] uses the same wire protocol
+//! as real clients. Where the brokers in the incident reports use a different design, a setting in
+//! `config` selects it.
+//!
+//! Not supported: transactions, quotas, authentication, topic compaction.
 
 mod api;
 mod batch;
@@ -39,7 +42,7 @@ pub use place::Place;
 pub use rules::PLANTS;
 pub use server::run;
 
-/// Every event that a broker records, by word.
+/// The names of all events that a broker emits.
 pub const EVENTS: &[&[&str]] = &[
     raft_driver::event::RaftEvent::WORDS,
     event::BrokerEvent::WORDS,

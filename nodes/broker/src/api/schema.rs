@@ -1,45 +1,48 @@
-//! What messages look like: for each one served or asked, its fields in order, each with the versions that
-//! have it. Transcribed from Kafka's own message definitions (`clients/src/main/resources/common/message`),
-//! as far as the versions go that this broker speaks.
+//! Schemas of the messages that the broker serves or sends: the fields in order, each with the
+//! versions that have it. Transcribed from Kafka's message definitions
+//! (`clients/src/main/resources/common/message`), up to the versions that this broker supports.
 //!
-//! `[KIND]` is a list, `{ FIELDS }` a group, `(KIND or none)` may be missing; behind `;` come tagged fields
-//! with their tags. A field is one of every version unless it says `since` or `until` when.
-//! Left out: what fields mean. That is `kafka-protocol`'s, whose decoder runs once a walk was good.
+//! `[KIND]` is an array, `{ FIELDS }` is a struct, and `(KIND or none)` is nullable. Tagged fields
+//! follow `;`, each after its tag. A field is in every version unless `since` or `until` restricts
+//! it.
+//!
+//! The meaning of the fields is left to `kafka-protocol`, whose decoder runs after a message has
+//! been validated against its schema.
 
-/// What stands where a field is.
+/// The wire type of a field.
 pub(crate) enum Kind {
-    /// So many bytes.
+    /// A fixed number of bytes.
     Fixed(usize),
-    /// A string; with `true`, there may be none.
+    /// A string, nullable if `true`.
     Text(bool),
-    /// Bytes, or none.
+    /// Nullable bytes.
     Blob,
-    /// Any number of these; with `true`, there may be no list at all.
+    /// An array of the given type, nullable if `true`.
     List(&'static Kind, bool),
-    /// Fields.
+    /// A nested struct.
     Group(&'static Group),
 }
 
-/// A field, and the first and the last version that has it.
+/// A field's type, and the first and last version that have the field.
 pub(crate) struct Field(pub(crate) Kind, pub(crate) i16, pub(crate) i16);
 
-/// A tagged field: its tag, what stands there, and the first version that has it.
+/// A tagged field: its tag, its type, and the first version that has it.
 pub(crate) struct Tagged(pub(crate) u32, pub(crate) Kind, pub(crate) i16);
 
-/// Fields in order, and then, in flexible versions, tagged ones.
+/// A struct: its fields in order, followed in flexible versions by tagged fields.
 pub(crate) struct Group {
     pub(crate) fields: &'static [Field],
     pub(crate) tagged: &'static [Tagged],
 }
 
 impl Group {
-    /// What stands in the fields that this version has.
+    /// Returns the types of the fields present in `version`.
     pub(crate) fn kinds(&self, version: i16) -> impl Iterator<Item = &'static Kind> + use<> {
         self.fields.iter().filter(move |f| (f.1..=f.2).contains(&version)).map(|f| &f.0)
     }
 }
 
-/// A message, and the first version with compact lengths and tagged fields.
+/// A message's schema. `flexible` is the first version with compact lengths and tagged fields.
 pub(crate) struct Schema {
     pub(crate) flexible: i16,
     pub(crate) body: &'static Group,
@@ -87,14 +90,14 @@ macro_rules! group {
 macro_rules! schemas {
     ($($name:ident flexible since $flexible:literal { $($asked:tt)* } => { $($told:tt)* })+) => {
         pub(crate) mod request {
-            //! What is asked.
+            //! Request schemas.
             use super::*;
             $(pub(crate) static $name: Schema =
                 Schema { flexible: $flexible, body: &group!($($asked)*) };)+
         }
 
         pub(crate) mod response {
-            //! What is answered.
+            //! Response schemas.
             use super::*;
             $(pub(crate) static $name: Schema =
                 Schema { flexible: $flexible, body: &group!($($told)*) };)+
@@ -113,7 +116,7 @@ schemas! {
             I32 since 1
         }
 
-    // Some tagged fields are of versions that are not served.
+    // Some tagged fields belong to versions that are not served.
     FETCH flexible since 12
         {
             I32, I32, I32, I32 since 3, I8 since 4, I32 since 7, I32 since 7,
@@ -153,7 +156,7 @@ schemas! {
         { TEXT, I8 since 1 }
         => { I32 since 1, I16, (TEXT or none) since 1, I32, TEXT, I32 }
 
-    // Version 1 is only advertised.
+    // Version 1 is advertised but not served.
     OFFSET_COMMIT flexible since 8
         {
             TEXT, I32 since 1, TEXT since 1, (TEXT or none) since 7, I64 since 2 until 4,
@@ -276,7 +279,7 @@ schemas! {
         }
         => { I32, I16, I64 }
 
-    // The tagged field is of a version that is not served.
+    // The tagged field belongs to a version that is not served.
     BROKER_HEARTBEAT flexible since 0
         { I32, I64, I64, I8, I8; 0 BLOB since 1 }
         => { I32, I16, I8, I8, I8 }

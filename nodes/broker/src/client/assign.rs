@@ -1,30 +1,33 @@
-//! How the leader of a group shares out partitions: everybody gets as many as the others, give or take one,
-//! and keeps what he has as far as that goes. Where members go on reading during a rebalance (KIP-429), a
-//! partition that is to change hands is given to nobody until its owner has let go of it, which he does when
-//! he sees it is no longer his; he then joins again, and the next round gives it away.
+//! The sticky assignor that a group's leader runs. Assignment sizes differ by at most one, and
+//! members keep their current partitions where possible.
 //!
-//! Left out: racks; members whose wishes differ so much that equal shares are impossible.
+//! With cooperative rebalancing (KIP-429), a partition that has to move stays unassigned for one
+//! round. Its owner sees that it is no longer assigned, revokes it and rejoins. The next round
+//! assigns it to the new owner.
+//!
+//! Not supported: racks, and subscriptions that differ so much that a balanced assignment is
+//! impossible.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::Place;
 
-/// A member as its leader knows it.
+/// A member's subscription, as the group leader sees it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Wish {
-    /// Its id.
+    /// The member id.
     pub(super) id: Arc<str>,
-    /// The topics that it reads.
+    /// The subscribed topics.
     pub(super) topics: Vec<Arc<str>>,
-    /// What it reads now.
+    /// The partitions that the member currently owns.
     pub(super) owned: Vec<Place>,
 }
 
-/// Who reads what.
+/// The assigned partitions, by member id.
 pub(super) type Parts = BTreeMap<Arc<str>, Vec<Place>>;
 
-/// Shares out these partitions.
+/// Distributes `partitions` among the members.
 pub(super) fn assign(wishes: &[Wish], places: &BTreeSet<Place>, cooperative: bool) -> Parts {
     let mut parts: Vec<Vec<Place>> = vec![Vec::new(); wishes.len()];
     if wishes.is_empty() {
@@ -38,7 +41,7 @@ pub(super) fn assign(wishes: &[Wish], places: &BTreeSet<Place>, cooperative: boo
     }
     let mut claims: Vec<Vec<&Place>> = vec![Vec::new(); wishes.len()];
     for (place, owners) in &owners {
-        // What two say they have, one of them has lost without knowing it.
+        // If two members report the same partition, one of them has lost it without noticing.
         if let [owner] = owners[..] {
             claims[owner].push(place);
         }
@@ -82,7 +85,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_partition_has_one_owner_and_shares_are_equal_in_the_end(
+        fn each_partition_has_one_owner_and_assignment_converges_to_balance(
             count in 0..30u32, owners in prop::collection::vec(0..7usize, 30), members in 1..6usize,
             cooperative in any::<bool>(),
         ) {
@@ -99,7 +102,7 @@ mod tests {
                     let part = parts[&wish.id].clone();
                     for other in places.iter().filter(|p| part.contains(p) && !wish.owned.contains(p)) {
                         let was_read = owners[other.partition as usize] < members;
-                        prop_assert!(!cooperative || round > 0 || !was_read, "{other} is still read");
+                        prop_assert!(!cooperative || round > 0 || !was_read, "{other} is still owned by another member");
                     }
                     wish.owned = part;
                 }
@@ -108,7 +111,7 @@ mod tests {
             prop_assert_eq!(sizes.iter().sum::<usize>(), places.len());
             prop_assert!(sizes.iter().max().unwrap() - sizes.iter().min().unwrap() <= 1, "{:?}", sizes);
             let again = assign(&wishes, &places, cooperative);
-            prop_assert!(wishes.iter().all(|wish| again[&wish.id] == wish.owned), "nothing moves in vain");
+            prop_assert!(wishes.iter().all(|wish| again[&wish.id] == wish.owned), "a balanced assignment must not change");
         }
     }
 }

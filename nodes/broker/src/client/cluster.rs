@@ -1,10 +1,12 @@
-//! What a client knows of the cluster: which brokers there are, and who leads what. It asks whenever somebody
-//! finds that a leader is none, and another broker each time. All producers and consumers of a host share
-//! one such view, and one connection to each broker for it.
+//! A client's cache of cluster metadata: the brokers and the partition leaders. It is refreshed
+//! whenever a caller finds a leader stale, from a different broker each time. All producers and
+//! consumers on a host share one cache and its connections, one per broker.
 //!
-//! Between two questions lies a pause, so that a crowd that has lost its leader asks once. A broker that
-//! answers with an older view than another did is believed: the next one that is asked corrects it.
-//! Left out: asking now and then without a reason.
+//! Refreshes are separated by a backoff, so callers that all lose the same leader cause only one
+//! request. A response that is older than the cached metadata is accepted, and the next refresh
+//! corrects it.
+//!
+//! Not supported: periodic refresh.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,13 +20,14 @@ use super::{codes, groups, talk};
 use crate::Place;
 use crate::channel::Channel;
 
-/// How long a connection may take, and an answer about the cluster.
+/// Timeouts for connecting and for a metadata response.
 const DIAL: Duration = Duration::from_secs(1);
 const ANSWER: Duration = Duration::from_secs(2);
-/// The pause between two questions; each is drawn between half of it and three halves.
+/// The mean backoff between requests. Each backoff is sampled between 0.5 and 1.5 times this value.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A client's view of the cluster. Clones share it; nobody asks any more once the last is gone.
+/// A client's cache of cluster metadata. Clones share it, and refreshing stops when the last one is
+/// dropped.
 #[derive(Clone)]
 pub struct Cluster(Arc<Asking>);
 
@@ -43,38 +46,39 @@ impl std::ops::Deref for Asking {
 struct Shared {
     host: Host,
     thread: Thread,
-    /// Whom to ask while nobody else is known.
+    /// The bootstrap brokers.
     first: Vec<Addr>,
     state: Mutex<State>,
-    /// Wakes who asks.
+    /// Wakes the refresh task.
     stale: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    /// What is asked for.
+    /// The topics to request metadata for.
     topics: BTreeSet<Arc<str>>,
     brokers: BTreeMap<i32, Addr>,
-    /// By topic and partition.
+    /// Leader ids, by topic and partition.
     leaders: BTreeMap<Arc<str>, Vec<Option<i32>>>,
-    /// Who wants to know of every answer.
+    /// Notified after every refresh attempt.
     listeners: Vec<Arc<Notify>>,
-    /// Whether the view is in doubt.
+    /// Whether the cached metadata may be stale.
     doubted: bool,
     channels: BTreeMap<Addr, Channel>,
-    /// Questions so far.
+    /// A request counter, used to pick brokers round-robin.
     turns: usize,
 }
 
 impl Cluster {
-    /// The cluster that these members begin, of whom the one that `turn` names is asked first. Its questions
-    /// are asked by a task on that thread; asking for a topic that is not there creates none.
+    /// Creates a metadata cache with `members` as the bootstrap brokers. `turn` selects which one
+    /// is contacted first. The refresh task runs on `thread`. Requesting metadata for a missing
+    /// topic does not create it.
     ///
     /// # Panics
     /// If there are no members.
     pub fn new(host: &Host, thread: &Thread, members: &Members, turn: u64) -> Cluster {
         let first: Vec<Addr> = members.all.iter().map(|m| m.client_addr.clone()).collect();
-        assert!(!first.is_empty(), "a client needs somebody to ask");
+        assert!(!first.is_empty(), "a client needs at least one bootstrap broker");
         let turns = (turn % first.len() as u64) as usize;
         let state = Mutex::new(State { turns, ..State::default() });
         let host = host.clone();
@@ -84,19 +88,19 @@ impl Cluster {
         Cluster(Arc::new(Asking { _task: Until(vec![task]), shared }))
     }
 
-    /// Who leads a partition, as far as is known.
+    /// Returns the cached leader of a partition.
     pub fn leader(&self, place: &Place) -> Option<i32> {
         let state = self.0.state.lock();
         let leader = *state.leaders.get(&place.topic)?.get(place.partition as usize)?;
         leader.filter(|node| state.brokers.contains_key(node))
     }
 
-    /// How many partitions a topic has; `None` if that is not known.
+    /// Returns a topic's partition count, or `None` if it is unknown.
     pub fn partitions(&self, topic: &str) -> Option<u32> {
         self.0.state.lock().leaders.get(topic).map(|all| all.len() as u32)
     }
 
-    /// Asks about a topic from now on, and waits until it is known. Says how many partitions it has.
+    /// Starts tracking a topic, waits for its metadata and returns its partition count.
     pub async fn topic(&self, topic: &str) -> u32 {
         let told = Arc::new(Notify::new());
         self.tell(&told);
@@ -111,8 +115,8 @@ impl Cluster {
         partitions
     }
 
-    /// Creates a topic, if it is not there. An error says why it may not be there; it is Kafka's code, or 0
-    /// if nobody answered in time.
+    /// Creates a topic unless it exists. The error is Kafka's error code, or 0 if no broker
+    /// responded in time. After an error the topic may or may not exist.
     pub async fn create(
         &self,
         topic: &str,
@@ -132,7 +136,7 @@ impl Cluster {
             match asked.await {
                 Ok(0 | codes::TOPIC_EXISTS) => return Ok(()),
                 Ok(code) if codes::retriable(code) => last = code,
-                // The controller is another one by now.
+                // NOT_CONTROLLER: the controller has moved.
                 Ok(code @ 41) => last = code,
                 Ok(code) => return Err(code),
                 Err(_) => {}
@@ -141,7 +145,7 @@ impl Cluster {
         }
     }
 
-    /// Gets a producer's id and epoch; an error is like that of `create`.
+    /// Requests a producer id and epoch. Errors are as for `create`.
     pub async fn producer_id(&self, within: Duration) -> Result<(i64, i16), i16> {
         match self.0.ask(within.min(ANSWER), talk::producer_id).await {
             Ok(answer) => answer,
@@ -149,7 +153,7 @@ impl Cluster {
         }
     }
 
-    /// Where the broker is that coordinates a group; `None` if nobody knows.
+    /// Returns the address of a group's coordinator, or `None` if the lookup fails.
     pub(super) async fn coordinator(&self, group: &str) -> Option<Addr> {
         self.0.ask(ANSWER, |channel| groups::coordinator(channel, group)).await.ok()?.ok()
     }
@@ -162,39 +166,39 @@ impl Cluster {
         &self.0.thread
     }
 
-    /// Dials a broker; answers are read on `thread`.
+    /// Connects to a broker. Responses are read on `thread`.
     pub(crate) async fn dial(&self, thread: &Thread, node: i32) -> io::Result<Channel> {
         let addr =
             self.0.state.lock().brokers.get(&node).cloned().ok_or(io::ErrorKind::NotFound)?;
         Channel::dial(&self.0.host, thread, &addr, self.0.host.name(), DIAL).await
     }
 
-    /// Asks about this topic too.
+    /// Adds a topic to those whose metadata is requested.
     pub(crate) fn want(&self, topic: &Arc<str>) {
         if self.0.state.lock().topics.insert(topic.clone()) {
             self.refresh();
         }
     }
 
-    /// The view is in doubt.
+    /// Marks the metadata as stale and wakes the refresh task.
     pub(crate) fn refresh(&self) {
         self.0.state.lock().doubted = true;
         self.0.stale.notify_one();
     }
 
-    /// Wakes this after every question, answered or not.
+    /// Registers `listener` to be notified after every refresh attempt, successful or not.
     pub(crate) fn tell(&self, listener: &Arc<Notify>) {
         self.0.state.lock().listeners.push(listener.clone());
     }
 
-    /// Wakes it no longer.
+    /// Unregisters `listener`.
     pub(crate) fn forget(&self, listener: &Arc<Notify>) {
         self.0.state.lock().listeners.retain(|l| !Arc::ptr_eq(l, listener));
     }
 }
 
 impl Shared {
-    /// Asks whenever the view is in doubt.
+    /// Refreshes the metadata whenever it is marked as stale.
     async fn ask_on(self: Arc<Self>) {
         loop {
             if !std::mem::take(&mut self.state.lock().doubted) {
@@ -229,7 +233,7 @@ impl Shared {
         self.host.clock().sleep(Duration::from_nanos(ns).min(most)).await;
     }
 
-    /// Asks a broker, and the next one the next time.
+    /// Sends a request to the next broker in round-robin order.
     async fn ask<T, F: Future<Output = io::Result<T>>>(
         &self,
         within: Duration,
@@ -238,7 +242,7 @@ impl Shared {
         let addr = {
             let mut state = self.state.lock();
             state.turns += 1;
-            // Those that were named at first last longer than what was learnt of them.
+            // Bootstrap addresses are always kept, because they outlive discovered ones.
             let learnt = state.brokers.values().filter(|addr| !self.first.contains(addr));
             let known: Vec<&Addr> = self.first.iter().chain(learnt).collect();
             known[state.turns % known.len()].clone()

@@ -1,29 +1,33 @@
-//! What Kafka's error codes mean to a client: whether the request may be sent again, whether nothing can
-//! have come of it, and whether somebody else leads by now. What is retriable is what Kafka's own table
-//! says; that a refusal promises that the log has no record of it is said only where every path of a broker
-//! to that code comes before the append. `NOT_LEADER_OR_FOLLOWER` is none of these: who waits for replicas
-//! is told so when leadership goes. Left out: codes of groups and transactions.
+//! Classifies Kafka's error codes for a client: whether a request can be retried, whether it
+//! definitely had no effect, and whether the leader may have changed.
+//!
+//! Retriability follows Kafka's own table. A code guarantees that nothing was appended only if
+//! every broker path returns it before the append. `NOT_LEADER_OR_FOLLOWER` gives no such
+//! guarantee, because a request that is waiting for replication also gets it when leadership is
+//! lost.
+//!
+//! Not covered: group and transaction codes.
 
 use kafka_protocol::ResponseError;
 
-/// The predecessor of a sequence number is missing.
+/// The preceding sequence number is missing.
 pub(crate) const OUT_OF_ORDER: i16 = 45;
-/// The batch is in the log, and so long ago that its offset is forgotten.
+/// The batch is already in the log, but too old for the broker to remember its offset.
 pub(crate) const DUPLICATE: i16 = 46;
-/// A batch of a later epoch of the producer is in the log.
+/// The log has a batch from a later epoch of this producer.
 pub(crate) const INVALID_EPOCH: i16 = 47;
-/// Nothing of that producer is known.
+/// The broker has no state for this producer.
 pub(crate) const UNKNOWN_PRODUCER: i16 = 59;
-/// The fetch offset lies outside the log.
+/// The fetch offset is outside the log.
 pub(crate) const OUT_OF_RANGE: i16 = 1;
-/// There is a topic of that name.
+/// The topic already exists.
 pub(crate) const TOPIC_EXISTS: i16 = 36;
 
-/// Codes that are given before anything is appended, whatever the request.
+/// Codes that are always returned before anything is appended.
 const NOTHING_DONE: [i16; 17] =
     [2, 3, 5, 10, 17, 18, 19, 21, 32, 35, 42, OUT_OF_ORDER, UNKNOWN_PRODUCER, 74, 75, 76, 87];
 
-/// Codes after which somebody else may lead.
+/// Codes which indicate that the leader may have changed.
 const STALE: [i16; 9] = [3, 5, 6, 9, 13, 56, 72, 74, 75];
 
 /// Whether the same request may succeed later.
@@ -31,17 +35,17 @@ pub(crate) fn retriable(code: i16) -> bool {
     ResponseError::try_from_code(code).is_some_and(|e| e.is_retriable())
 }
 
-/// Whether the log surely has nothing of what this attempt sent.
+/// Returns whether `code` guarantees that this attempt appended nothing to the log.
 pub(crate) fn nothing_done(code: i16) -> bool {
     NOTHING_DONE.contains(&code)
 }
 
-/// Whether the client's view of who leads is in doubt.
+/// Returns whether `code` indicates that the cached leader may be stale.
 pub(crate) fn stale(code: i16) -> bool {
     STALE.contains(&code)
 }
 
-/// Whether an idempotent producer cannot go on under its name.
+/// Returns whether an idempotent producer cannot continue with its current id and epoch.
 pub(crate) fn fatal_to_name(code: i16) -> bool {
     [OUT_OF_ORDER, INVALID_EPOCH, UNKNOWN_PRODUCER, 90].contains(&code)
 }
@@ -51,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_that_went_promises_nothing() {
+    fn ambiguous_and_retriable_codes_are_classified() {
         for code in [6, 7, 20, 56, -1] {
             assert!(!nothing_done(code), "{code}");
         }

@@ -1,9 +1,10 @@
-//! A consumer without a group: it reads partitions from an offset on, in order, one long poll for each
-//! broker that leads some of them. It believes a broker's watermark and asks no further; what it has read
-//! it does not read again, unless the log begins later or ends earlier than that.
+//! A consumer without a group. It reads partitions in order from a start offset, with one long poll
+//! per leader. It trusts the high watermark that a broker reports. It never rereads records unless
+//! its position falls outside the log.
 //!
-//! `read_all` reads one partition from its start to the end that it had when it was asked for.
-//! Left out: checking by epochs whether what was read is still there (KIP-320).
+//! `read_all` reads one partition from its start to its end offset at the time of the call.
+//!
+//! Not supported: detecting truncation by leader epoch (KIP-320).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,19 +21,19 @@ use crate::batch::{self, Limits, Trust};
 use crate::channel::Channel;
 use crate::wire::FetchedPartition;
 
-/// The pause after an error.
+/// The backoff after an error.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How a consumer goes about it.
+/// A consumer's fetch sizes and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
     /// How long a fetch waits for records.
     pub wait: Duration,
-    /// The fewest bytes that it waits for.
+    /// The minimum number of bytes that a fetch waits for.
     pub min_bytes: u64,
-    /// The most that it brings.
+    /// The maximum number of bytes that a fetch returns.
     pub max_bytes: u64,
-    /// How long an answer may take beside that.
+    /// How long a response may take in addition to `wait`.
     pub request_timeout: Duration,
 }
 
@@ -44,22 +45,22 @@ impl Default for Patience {
     }
 }
 
-/// Where to begin.
+/// The position at which a consumer starts reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begin {
-    /// With the first record that there is.
+    /// The earliest available record.
     Start,
-    /// With the next that comes.
+    /// The next record to be produced.
     End,
-    /// With this offset.
+    /// The given offset.
     At(i64),
 }
 
-/// What was read of a partition.
+/// Records fetched from one partition.
 pub struct Fetched<'a> {
-    /// Which.
+    /// The partition.
     pub place: &'a Place,
-    /// The first offset that consumers cannot read.
+    /// The high watermark: the first offset that consumers cannot read.
     pub watermark: i64,
     /// The records: offset and value, in order.
     pub records: Vec<(i64, Bytes)>,
@@ -68,13 +69,13 @@ pub struct Fetched<'a> {
 /// Why a partition was not read to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unread {
-    /// It took too long; the last error was this code, 0 if there was no answer.
+    /// The read timed out. Holds the last error code, or 0 if there was no response.
     Late(i16),
-    /// What the broker sent is damaged.
+    /// The broker sent corrupt data.
     Damaged,
 }
 
-/// A consumer.
+/// A consumer that reads partitions without joining a group.
 pub struct Consumer {
     host: Host,
     thread: Thread,
@@ -83,14 +84,14 @@ pub struct Consumer {
     limits: Limits,
 }
 
-/// What a partition's reader knows.
+/// A consumer's position in one partition.
 struct Position {
     leader: Option<i32>,
-    /// `Err`: not an offset yet.
+    /// The next offset, or `Err` with `EARLIEST` or `LATEST` if it still has to be looked up.
     next: Result<i64, i64>,
 }
 
-/// What the tasks of a consumer that follows partitions share.
+/// The state shared by the tasks of `Consumer::follow`.
 struct Following<S> {
     consumer: Consumer,
     positions: Mutex<BTreeMap<Place, Position>>,
@@ -98,7 +99,7 @@ struct Following<S> {
     sink: S,
 }
 
-/// Ends the tasks of a consumer that follows partitions.
+/// Cancels the tasks of `Consumer::follow` on drop.
 struct Until<S>(Arc<Following<S>>);
 
 impl<S> Drop for Until<S> {
@@ -109,17 +110,18 @@ impl<S> Drop for Until<S> {
 }
 
 impl Consumer {
-    /// A consumer whose tasks run on that thread.
+    /// Creates a consumer whose tasks run on `thread`.
     pub fn new(host: &Host, thread: &Thread, cluster: &Cluster, patience: Patience) -> Consumer {
         let host = host.clone();
         let thread = thread.clone();
         let cluster = cluster.clone();
-        // A batch is never longer than an answer; one that compresses well may hold more.
+        // A batch is never larger than a response, but a well-compressed one can expand to more.
         let limits = Limits::new(64 << 20, 64 << 20);
         Consumer { host, thread, cluster, patience, limits }
     }
 
-    /// Reads partitions from there on, for as long as the returned future is polled, and hands all to `sink`.
+    /// Reads each partition from its start position and passes the records to `sink`, for as long
+    /// as the returned future is polled.
     pub async fn follow(
         self,
         places: Vec<(Place, Begin)>,
@@ -146,8 +148,8 @@ impl Consumer {
         }
     }
 
-    /// Reads a partition from its first record to the end that it has now. Says where it begins and ends;
-    /// gives up when nothing more has come for as long as `patience`.
+    /// Reads a partition from its first record to its current end, and returns the start and end
+    /// offsets. Fails after `idle_timeout` without progress.
     pub async fn read_all(
         &self,
         place: &Place,
@@ -187,7 +189,7 @@ impl Consumer {
                 Ok(part) => {
                     let code = part.map_or(0, |(_, part)| part.error);
                     if code == codes::OUT_OF_RANGE {
-                        // What was to be read next was deleted.
+                        // The next records to read have been deleted.
                         range = None;
                     }
                     last = self.again(&mut channel, code, until).await?;
@@ -197,7 +199,7 @@ impl Consumer {
         }
     }
 
-    /// Before another attempt after that code. An error says that there is no time for one.
+    /// Backs off before a retry after error `code`. Fails if the deadline passes.
     async fn again(
         &self,
         channel: &mut Option<(i32, Channel)>,
@@ -213,7 +215,8 @@ impl Consumer {
         if clock.now() >= until { Err(Unread::Late(code)) } else { Ok(code) }
     }
 
-    /// The first offset and that after the last one; an error is Kafka's code, or 0.
+    /// Returns the log start offset and the end offset. The error is Kafka's error code, or 0 if
+    /// there was no response.
     async fn range(
         &self,
         place: &Place,
@@ -233,7 +236,8 @@ impl Consumer {
         Ok((found[0], found[1]))
     }
 
-    /// Asks the leader of a partition. The error is 0 if there was no answer, 5 if there is no leader.
+    /// Sends a request to a partition's leader. The error is 0 if there was no response, or 5 if
+    /// there is no leader.
     async fn ask<T, F: Future<Output = std::io::Result<T>>>(
         &self,
         place: &Place,
@@ -257,7 +261,8 @@ impl Consumer {
         }
     }
 
-    /// Hands over what was fetched from `from` on. Says where to go on; `None` if it is damaged.
+    /// Passes the fetched records at or after offset `from` to `sink`. Returns the next offset to
+    /// fetch, or `None` if the data is corrupt.
     pub(super) fn take(
         &self,
         place: &Place,
@@ -285,7 +290,8 @@ impl Consumer {
 }
 
 impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> Following<S> {
-    /// Learns who leads, and wakes who reads from there.
+    /// Updates each partition's leader from the metadata and wakes the fetch tasks of the new
+    /// leaders.
     fn lead(self: &Arc<Self>) {
         let mut found = Vec::new();
         for (place, position) in self.positions.lock().iter_mut() {
@@ -307,7 +313,7 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> Following<S> {
         }
     }
 
-    /// Reads what this broker leads.
+    /// Fetches the partitions that `node` leads, in a loop.
     async fn read_from(self: Arc<Self>, node: i32, wake: Arc<Notify>) {
         let mut channel: Option<Channel> = None;
         loop {
@@ -332,7 +338,8 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> Following<S> {
         }
     }
 
-    /// Finds where to begin, or fetches once. `None` after an error, a late answer or a refusal.
+    /// Looks up missing start offsets, or else fetches once. Returns `None` after an error, a
+    /// timeout or a rejection.
     async fn round(&self, node: i32, channel: &Channel) -> Option<()> {
         let mut unknown = Vec::new();
         let mut known = Vec::new();
@@ -373,7 +380,7 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> Following<S> {
         let from = self.positions.lock().get(place)?.next.ok()?;
         let next = match part.error {
             0 => Ok(self.consumer.take(place, part, from, &self.sink)?),
-            // The log begins later or ends earlier than where this consumer is.
+            // The consumer's position is before the log's start or after its end.
             codes::OUT_OF_RANGE => Err(LATEST),
             _ => return None,
         };

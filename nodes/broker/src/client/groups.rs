@@ -1,7 +1,8 @@
-//! A group member's questions in Kafka's messages, and what of the answers it needs. What members say to each
-//! other is laid out as Kafka's own consumers have it, so that they can share a group.
+//! Builds a group member's Kafka requests and extracts the needed fields from the responses.
+//! Subscriptions and assignments use Kafka's consumer protocol, so this client can share a group
+//! with Kafka's own consumers.
 //!
-//! Left out: what of the answers nobody asks about, and other versions for other brokers.
+//! Not supported: unused response fields, and other request versions for other brokers.
 
 use std::io;
 use std::sync::Arc;
@@ -36,24 +37,24 @@ use crate::Place;
 use crate::channel::Channel;
 use crate::wire::{text, topic_name};
 
-/// The pause before another attempt to find out how far a group has come, and how long a connection may take.
+/// The backoff between attempts to fetch a group's committed offsets, and the connect timeout.
 const PAUSE: Duration = Duration::from_millis(50);
 const DIAL: Duration = Duration::from_secs(1);
-/// The versions of what members say to each other.
+/// The consumer protocol versions that this client uses.
 const SUBSCRIPTION: i16 = 1;
 const ASSIGNMENT: i16 = 0;
 
-/// Who a member is to its coordinator.
+/// The member id and generation that identify a member to its coordinator.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Identity {
     pub(super) id: Arc<str>,
     pub(super) generation: i32,
 }
 
-/// What joining has led to.
+/// The result of a successful JoinGroup.
 pub(super) struct Joined {
     pub(super) identity: Identity,
-    /// What the members want, if this one leads them.
+    /// All members' subscriptions, if this member is the group leader.
     pub(super) wishes: Option<Vec<Wish>>,
 }
 
@@ -69,23 +70,25 @@ fn unsound(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.to_string())
 }
 
-/// What lies behind a version in two bytes.
+/// Encodes `message` after a two-byte version.
 fn said<T: Encodable>(version: i16, what: &T) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(version);
     what.encode(&mut out, version)
-        .unwrap_or_else(|why| unreachable!("it is of that version: {why}"));
+        .unwrap_or_else(|why| unreachable!("the message is valid in this version: {why}"));
     out.freeze()
 }
 
 fn heard<T: Decodable>(newest: i16, mut bytes: Bytes) -> io::Result<T> {
-    let version = bytes.try_get_i16().map_err(|_| unsound("a member says nothing"))?;
-    // Later versions say more, behind what earlier ones say.
+    let version = bytes
+        .try_get_i16()
+        .map_err(|_| unsound("a group member's subscription or assignment has no version"))?;
+    // Later versions only append fields.
     T::decode(&mut bytes, version.clamp(0, newest))
-        .map_err(|_| unsound("a member says something else"))
+        .map_err(|_| unsound("a group member's subscription or assignment is malformed"))
 }
 
-/// Asks who coordinates the group; the inner error is Kafka's code.
+/// Sends FindCoordinator. The inner error is Kafka's error code.
 pub(super) async fn coordinator(channel: Channel, name: &str) -> io::Result<Result<Addr, i16>> {
     let asked = FindCoordinatorRequest::default().with_key(text(name));
     let answer = channel.call(3, &asked).await?;
@@ -95,7 +98,7 @@ pub(super) async fn coordinator(channel: Channel, name: &str) -> io::Result<Resu
     })
 }
 
-/// Joins; the error is Kafka's code and the id to join with.
+/// Sends JoinGroup. The inner error is Kafka's error code and the member id to rejoin with.
 pub(super) async fn join(
     channel: Channel,
     how: &Membership,
@@ -140,7 +143,8 @@ pub(super) async fn join(
     Ok(Ok(Joined { identity, wishes: leads.then_some(wishes) }))
 }
 
-/// Asks for this member's part; a leader brings those of all. The inner error is Kafka's code.
+/// Sends SyncGroup and returns this member's assignment. The group leader passes the assignments of
+/// all members. The inner error is Kafka's error code.
 pub(super) async fn sync(
     channel: Channel,
     how: &Membership,
@@ -181,7 +185,7 @@ pub(super) async fn sync(
     Ok(Ok(places.collect()))
 }
 
-/// Says that this member is there; the answer is Kafka's code.
+/// Sends a heartbeat and returns Kafka's error code.
 pub(super) async fn heartbeat(
     channel: Channel,
     how: &Membership,
@@ -204,7 +208,7 @@ pub(super) async fn leave(channel: Channel, how: &Membership, who: &Identity) ->
     channel.call(3, &asked).await.map(drop)
 }
 
-/// Commits: place, code, offset.
+/// Commits offsets. Returns the partition, error code and offset for each.
 pub(super) async fn commit(
     channel: Channel,
     how: &Membership,
@@ -238,8 +242,8 @@ pub(super) async fn commit(
     Ok(told.map(|(place, p)| (place.clone(), p.error_code, offset(&place))).collect())
 }
 
-/// How far the group has come in these partitions: place, code, offset, which is -1 where nothing was
-/// committed.
+/// Fetches the group's committed offsets. Returns the partition, error code and offset for each,
+/// with -1 if nothing was committed.
 pub(super) async fn reached(channel: Channel, name: &str, places: &[Place]) -> io::Result<Offsets> {
     let topics = by_topic(places.iter().map(|place| (place.clone(), ())));
     let topics = topics.into_iter().map(|(topic, partitions)| {
@@ -259,8 +263,8 @@ pub(super) async fn reached(channel: Channel, name: &str, places: &[Place]) -> i
 }
 
 impl Cluster {
-    /// How far a group has come in these partitions, for whoever is not in it: place and offset, -1 where
-    /// nothing was committed. `None` if that could not be found out within that time.
+    /// Returns a group's committed offsets in these partitions without joining the group. An offset
+    /// is -1 if nothing was committed. Returns `None` if the lookup does not succeed in time.
     pub async fn committed(
         &self,
         group: &str,

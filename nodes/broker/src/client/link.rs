@@ -1,9 +1,10 @@
-//! A producer's way to one broker: a connection, and the requests on it that have no answer yet. It takes
-//! what is due whenever there is room for a request, and gives the connection up, with all that is on its
-//! way, once an answer is late. Answers are looked at in the order of the requests.
+//! A producer's link to one broker: a connection and its in-flight requests. The link sends ready
+//! batches whenever there is room for another request. If a response times out, it drops the
+//! connection and all in-flight requests. Responses are processed in request order.
 //!
-//! With acks = 0 there are no answers: what the connection took counts as sent. Left out: the throttling
-//! that a broker may ask for.
+//! With acks = 0 there are no responses, and a batch counts as sent once the connection accepts it.
+//!
+//! Not supported: throttling requested by the broker.
 
 use std::future::Future;
 use std::io;
@@ -23,19 +24,19 @@ use super::talk::{self, Offsets};
 use crate::Place;
 use crate::channel::Channel;
 
-/// The pause after one that came to nothing.
+/// The backoff after a failed connection attempt.
 const UNREACHED: Duration = Duration::from_millis(50);
 
 type Call = Pin<Box<dyn Future<Output = io::Result<Offsets>> + Send>>;
 
-/// A request without an answer.
+/// A request that is waiting for its response.
 struct Flight {
     parcels: Vec<Parcel>,
     call: Call,
     until: Mono,
 }
 
-/// What a way waits for.
+/// The reason that a link's task woke up.
 enum Step {
     Answer(usize, io::Result<Offsets>),
     Woken,
@@ -49,7 +50,7 @@ struct Link {
     flights: Vec<Flight>,
 }
 
-/// Serves a producer's partitions that this broker leads.
+/// Sends the producer's batches for the partitions that `node` leads.
 pub(crate) async fn run(inner: Arc<Inner>, node: i32, wake: Arc<Notify>) {
     let clock = inner.host.clock();
     let mut link = Link { inner, node, channel: None, flights: Vec::new() };
@@ -80,7 +81,8 @@ pub(crate) async fn run(inner: Arc<Inner>, node: i32, wake: Arc<Notify>) {
 }
 
 impl Link {
-    /// Takes what is due and sends it, as long as there is room. Says until when it makes a pause.
+    /// Sends ready batches until the in-flight limit is reached. Returns the end of the backoff if
+    /// connecting failed.
     async fn send(&mut self) -> Option<Mono> {
         let limit = if self.inner.options.acks == 0 {
             usize::MAX
@@ -90,12 +92,13 @@ impl Link {
         while self.flights.len() < limit.max(1) {
             let now = self.inner.host.now();
             if self.channel.as_ref().is_some_and(Channel::closed) {
-                // What is on its way hears of it first.
+                // Let the in-flight requests fail first.
                 if !self.flights.is_empty() {
                     return None;
                 }
                 self.channel = None;
-                // With acks = 0 that is how a broker says that it does not lead.
+                // With acks = 0, a broker signals that it is not the leader by closing the
+                // connection.
                 self.inner.cluster.refresh();
             }
             if self.channel.is_none() {
@@ -149,7 +152,8 @@ impl Link {
                 batches.push((inner.queues().place(parcel.lane).clone(), parcel.seal()));
                 continue;
             }
-            // What our own code does, which `calibrate` measures; and what a client's library does besides.
+            // Charge for this crate's encoding, which `calibrate` measures, and then for a client
+            // library's overhead.
             let codec = inner.options.codec.work();
             for kind in ["record_encode"].into_iter().chain(codec) {
                 inner.thread.run(Work { kind, bytes: parcel.bytes }, || ()).await;
@@ -166,7 +170,7 @@ impl Link {
         inner.queues().hasty = urged.hurry.is_some();
         if let Some(after) = urged.repeat {
             self.again(after, &batches, patience);
-            // What is told of one does not hold for the other.
+            // The duplicate may be appended even if the original is rejected.
             parcels.iter_mut().for_each(|parcel| parcel.lost = true);
         }
         let acks = inner.options.acks;
@@ -183,7 +187,7 @@ impl Link {
         self.flights.push(Flight { parcels, call, until: clock.now() + patience });
     }
 
-    /// Sends the same request once more, a little later.
+    /// Sends a duplicate of a request after `delay`.
     fn again(&self, after: Duration, batches: &[(Place, Bytes)], patience: Duration) {
         let inner = self.inner.clone();
         let batches = batches.to_vec();
@@ -227,7 +231,7 @@ impl Link {
         }
     }
 
-    /// An answer that is late takes the connection with it, and whatever is on its way.
+    /// If a response is overdue, drops the connection and treats all in-flight requests as lost.
     fn late(&mut self) {
         let now = self.inner.host.now();
         if self.flights.iter().all(|flight| now < flight.until) {
@@ -240,7 +244,7 @@ impl Link {
         }
     }
 
-    /// Ends what has taken too long, on its way or not.
+    /// Fails the batches, queued or in flight, that have exceeded the delivery timeout.
     fn expire(&mut self) {
         let inner = &self.inner;
         let now = inner.host.now();
@@ -256,7 +260,7 @@ impl Link {
         }
     }
 
-    /// When there is something to do though nothing happens.
+    /// Returns the next timer deadline.
     fn next(&self) -> Mono {
         let inner = &self.inner;
         let delivery = inner.options.delivery_timeout;

@@ -1,10 +1,12 @@
-//! A member of a consumer group: it joins, reads what it is given, commits how far it has come, and joins
-//! again when others come or go. It goes about it as Kafka's own consumers do: eagerly, where all let go of
-//! everything before each rebalance, or cooperatively, where everybody reads on what he keeps (KIP-429).
+//! A consumer group member. It joins the group, reads its assigned partitions, commits offsets and
+//! rejoins when the membership changes. Like Kafka's consumers, it rebalances either eagerly (all
+//! partitions are revoked before each rebalance) or cooperatively (members keep reading the
+//! partitions that they retain, KIP-429).
 //!
-//! One task does all of it, one thing after another, but while it works on records it says in time that it
-//! is there. What it does and is told it records as facts about the group, which checks rest on. Left out:
-//! several fetches under way at a time.
+//! A single task does everything in sequence, but keeps sending heartbeats while it processes
+//! records. The member emits its actions and the responses as group events, which the checks use.
+//!
+//! Not supported: concurrent fetches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -20,21 +22,20 @@ use crate::Place;
 use crate::channel::Channel;
 use crate::event::GroupEvent as Event;
 
-/// The pause after something that did not work.
+/// The backoff after a failure.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long a connection may take.
 const DIAL: Duration = Duration::from_secs(1);
 
-/// How long a member takes for records.
+/// The time that a member spends on fetched records.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Takes {
-    /// It works on them, and can be heard.
+    /// Time spent processing, during which heartbeats continue.
     pub works: Duration,
-    /// It stands still, as a machine does that swaps or sleeps.
+    /// Time spent stalled without heartbeats, as on a host that is swapping or suspended.
     pub stands: Duration,
 }
 
-/// A member.
+/// A member of a consumer group.
 pub struct Member {
     host: Host,
     thread: Thread,
@@ -42,22 +43,22 @@ pub struct Member {
     reader: Consumer,
     how: Membership,
     who: Identity,
-    /// Whether it has to join, because it is in no generation or in an old one.
+    /// Whether the member must join, because it has no generation or an outdated one.
     joins: bool,
     coordinator: Option<Channel>,
     leaders: BTreeMap<i32, Channel>,
-    /// What it reads: the next record, if that is known.
+    /// The assigned partitions, each with the next offset to read if known.
     places: BTreeMap<Place, Option<i64>>,
-    /// What it has done with and not committed.
+    /// Offsets that are processed but not yet committed.
     done: BTreeMap<Place, i64>,
     beats: Mono,
     commits: Mono,
-    /// Whose turn it is among the leaders that it reads from.
+    /// A counter for fetching from the leaders round-robin.
     turn: usize,
 }
 
 impl Member {
-    /// One that is in no group yet; its connections are served on that thread.
+    /// Creates a member that has not joined its group yet. Its connections run on `thread`.
     pub fn new(host: &Host, thread: &Thread, cluster: &Cluster, how: Membership) -> Member {
         for topic in &how.topics {
             cluster.want(topic);
@@ -80,7 +81,8 @@ impl Member {
         }
     }
 
-    /// What tells it from other members: its own name, or the id that it was given.
+    /// The name that identifies this member in events: its instance id if it has one, otherwise its
+    /// member id.
     fn name(&self) -> Arc<str> {
         self.how.instance.as_deref().map_or_else(|| self.who.id.clone(), Arc::from)
     }
@@ -89,8 +91,8 @@ impl Member {
         self.host.now()
     }
 
-    /// Takes part until that time, and then leaves. What is read goes to `works`, which says how long it
-    /// takes.
+    /// Participates in the group until `until`, then leaves. Fetched records are passed to
+    /// `process`, which returns how long they take to process.
     pub async fn take_part(&mut self, until: Mono, works: impl Fn(&Fetched<'_>) -> Takes) {
         while self.now() < until {
             if self.joins {
@@ -118,7 +120,7 @@ impl Member {
         self.who = Identity::default();
     }
 
-    /// It is in no generation any more.
+    /// Emits `Left` and drops the assignment and the uncommitted offsets.
     fn is_out(&mut self) {
         self.host.emit(Event::Left { group: self.how.group.clone() });
         self.joins = true;
@@ -126,15 +128,15 @@ impl Member {
         self.done.clear();
     }
 
-    /// What a coordinator's code means for this member.
+    /// Handles an error code from the coordinator.
     fn heeds(&mut self, code: i16) {
         match code {
             0 => {}
-            // Another coordinates by now, or nobody does.
+            // The coordinator is loading, is unavailable or has moved.
             14..=16 => self.coordinator = None,
-            // The group rebalances: it goes on with what it has until it has joined.
+            // The group is rebalancing. Keep the current assignment until the member has rejoined.
             27 => self.joins = true,
-            // Nobody knows it, or others have gone on without it.
+            // The generation is outdated, or the member is unknown or fenced.
             22 | 25 | 82 => {
                 if code != 22 {
                     self.who = Identity::default();
@@ -145,7 +147,7 @@ impl Member {
         }
     }
 
-    /// Asks the coordinator. `None` if there was no answer.
+    /// Sends a request to the coordinator. Returns `None` if there was no response.
     async fn ask<T, F: Future<Output = io::Result<T>>>(
         &mut self,
         within: Duration,
@@ -171,7 +173,7 @@ impl Member {
         Channel::dial(host, thread, to, host.name(), DIAL).await.ok()
     }
 
-    /// Joins the next generation, and is given its part. `None` if that did not work yet.
+    /// Joins the next generation and receives an assignment. Returns `None` on failure.
     async fn join(&mut self) -> Option<()> {
         if !self.how.cooperative {
             self.commit().await;
@@ -185,7 +187,7 @@ impl Member {
         let joined = self.ask(within, |channel| groups::join(channel, &how, &id, &owned)).await?;
         let joined = match joined {
             Ok(joined) => joined,
-            // It was given an id, and is to join with that.
+            // MEMBER_ID_REQUIRED: rejoin with the id that the coordinator assigned.
             Err((79, id)) => {
                 self.who.id = id;
                 return Some(());
@@ -216,7 +218,7 @@ impl Member {
         }
     }
 
-    /// All partitions of the topics that members read.
+    /// Returns all partitions of the subscribed topics.
     fn partitions(&self, wishes: &[super::assign::Wish]) -> BTreeSet<Place> {
         let topics: BTreeSet<&Arc<str>> = wishes.iter().flat_map(|wish| &wish.topics).collect();
         let all = topics.into_iter().flat_map(|topic| {
@@ -226,7 +228,8 @@ impl Member {
         all.collect()
     }
 
-    /// This is its part from now on. What it had to let go of, somebody else gets once it has joined again.
+    /// Applies a new assignment. If partitions were revoked, the member rejoins so that they can be
+    /// reassigned.
     async fn takes_over(&mut self, part: Vec<Place>) -> Option<()> {
         let now = self.now();
         (self.joins, self.beats) = (false, now + self.how.heartbeat);
@@ -245,7 +248,8 @@ impl Member {
             member: self.name(),
             places: part.clone(),
         });
-        // What was done with in an earlier generation others may have gone on with.
+        // Other members may have advanced past offsets that were processed in an earlier
+        // generation.
         self.done.retain(|place, _| part.contains(place));
         for place in part {
             self.places.entry(place).or_insert(None);
@@ -253,7 +257,8 @@ impl Member {
         Some(())
     }
 
-    /// Finds out from where on to read what is new to it. `false` if that is not known yet.
+    /// Looks up the start offsets of newly assigned partitions. Returns `false` if any is still
+    /// unknown.
     async fn begin(&mut self) -> bool {
         let new = self.places.iter().filter(|(_, next)| next.is_none());
         let new: Vec<Place> = new.map(|(place, _)| place.clone()).collect();
@@ -286,7 +291,8 @@ impl Member {
         self.places.values().all(Option::is_some)
     }
 
-    /// Where it begins if nothing was committed, or what was is no longer there.
+    /// Returns the offset to start from if none was committed, or if the committed one is out of
+    /// range.
     async fn first(&mut self, place: &Place) -> Option<i64> {
         let time = match self.how.begin {
             Begin::At(offset) => return Some(offset),
@@ -312,7 +318,8 @@ impl Member {
         channel
     }
 
-    /// Reads from one of the leaders, and works on what comes. `false` if there was nothing to be had.
+    /// Fetches from one of the leaders and processes the records. Returns `false` if nothing could
+    /// be fetched.
     async fn read(&mut self, works: &impl Fn(&Fetched<'_>) -> Takes) -> bool {
         if self.places.is_empty() || !self.begin().await {
             return false;
@@ -358,19 +365,19 @@ impl Member {
         true
     }
 
-    /// A partition could not be read.
+    /// Handles a fetch error for one partition.
     async fn unread(&mut self, place: &Place, code: i16) {
         if code != codes::OUT_OF_RANGE {
             return self.cluster.refresh();
         }
-        // What the group had committed is no longer there.
+        // The committed offset is no longer in the log.
         if let Some(first) = self.first(place).await {
             self.places.insert(place.clone(), Some(first));
         }
     }
 
-    /// Takes the time that records take. `false` if they are no longer its own, or it is to join before it
-    /// goes on.
+    /// Spends the processing time for the records `first..end`. Returns `false` if the partition is
+    /// no longer assigned, or if the member must rejoin before it continues.
     async fn worked(&mut self, place: &Place, (first, end): (i64, i64), takes: Takes) -> bool {
         self.host.clock().sleep(takes.stands).await;
         self.rest(self.now() + takes.works).await;
@@ -392,7 +399,7 @@ impl Member {
         !self.joins
     }
 
-    /// Waits, and can be heard meanwhile.
+    /// Sleeps until `until` while sending heartbeats.
     async fn rest(&mut self, until: Mono) {
         while self.now() < until {
             self.host.clock().sleep_until(until.min(self.beats)).await;
@@ -408,7 +415,7 @@ impl Member {
         }
     }
 
-    /// Says that it is there, if it is time to.
+    /// Sends a heartbeat if one is due.
     async fn beat(&mut self) {
         if self.now() < self.beats {
             return;
@@ -427,7 +434,7 @@ impl Member {
         }
     }
 
-    /// Commits what it has done with.
+    /// Commits the processed offsets.
     async fn commit(&mut self) {
         let done: Vec<(Place, i64)> = std::mem::take(&mut self.done).into_iter().collect();
         if done.is_empty() {
@@ -453,7 +460,7 @@ impl Member {
             );
         let Some(told) = told.await else {
             self.host.emit(Event::CommitRefused { group, generation, code: 0 });
-            // It is tried again with what comes.
+            // Retry these offsets with the next commit.
             for (place, offset) in done {
                 self.done.entry(place).or_insert(offset);
             }

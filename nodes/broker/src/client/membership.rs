@@ -5,35 +5,38 @@ use std::time::Duration;
 
 use super::{Begin, Patience};
 
-/// How a member goes about it.
+/// The settings of a consumer group member.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
-    /// What it reads.
+    /// The subscribed topics.
     pub topics: Vec<Arc<str>>,
-    /// The name under which it comes back after a restart, if it has one.
+    /// The instance id for static membership, which lets the member keep its identity across
+    /// restarts.
     pub instance: Option<String>,
-    /// Whether it reads on what it keeps while others come and go.
+    /// Whether to rebalance cooperatively: the member keeps reading its retained partitions during
+    /// a rebalance.
     pub cooperative: bool,
-    /// How long it may be silent.
+    /// The session timeout.
     pub session: Duration,
-    /// How long it may take to join again.
+    /// The rebalance timeout: how long the member may take to rejoin.
     pub rebalance: Duration,
-    /// How often it says that it is there.
+    /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// Whether it says so when it goes; otherwise it commits nothing more either, as after a crash.
+    /// Whether the member leaves cleanly. If not, it stops without a final commit or LeaveGroup, as
+    /// in a crash.
     pub leaves: bool,
-    /// How often it commits; zero: whenever it has done with records.
+    /// The commit interval. Zero commits after each processed fetch.
     pub commit_every: Duration,
-    /// Where it begins if the group has committed nothing.
+    /// Where to start if the group has no committed offset.
     pub begin: Begin,
-    /// How it reads.
+    /// The fetch sizes and timeouts.
     pub patience: Patience,
 }
 
 impl Membership {
-    /// Kafka's word for how the leader assigns.
+    /// Kafka's name for the assignment strategy.
     pub(super) fn protocol(&self) -> &'static str {
         if self.cooperative { "cooperative-sticky" } else { "sticky" }
     }

@@ -1,9 +1,11 @@
-//! A producer: takes records, and lets the connections to the leaders take them away in batches. Who hands
-//! a record in first gets room for it in the producer's buffer, which ends with its batch; that is how a
-//! producer that is faster than its brokers is held up.
+//! A producer, which accepts records and sends them to the partition leaders in batches. The caller
+//! reserves buffer space before submitting a record, and the space is released when the record's
+//! batch completes. This applies backpressure to a producer that is faster than its brokers.
 //!
-//! Per producer there is one task that follows who leads and gets it its name, and one for each broker that
-//! leads something (`link`). Left out: a partitioner; who hands a record in says where it goes.
+//! Each producer has one task that tracks leaders and obtains the producer id, and one task per
+//! leader (`link`).
+//!
+//! There is no partitioner: the caller chooses the partition.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -16,17 +18,17 @@ use super::queue::{Answer, Fresh, HEAD, Parcel, Queues, Wake};
 use super::{Batch, Cluster, Options, Outcome, Witness, link};
 use crate::Place;
 
-/// The pause after nobody would give a name.
+/// The backoff after a failed request for a producer id.
 const UNNAMED: Duration = Duration::from_millis(100);
 
-/// A producer. Its tasks end with it; what is not over by then stays so.
+/// A producer. Dropping it cancels its tasks, and unfinished batches never complete.
 pub struct Producer(Arc<Inner>);
 
-/// Room for a record in a producer's buffer; it is kept until the record's batch is over.
+/// Buffer space reserved for one record. It is held until the record's batch completes.
 #[must_use]
 pub struct Room(usize);
 
-/// What a producer's tasks share.
+/// The state shared by a producer's tasks.
 pub(crate) struct Inner {
     pub(crate) host: Host,
     pub(crate) thread: Thread,
@@ -34,19 +36,20 @@ pub(crate) struct Inner {
     pub(crate) options: Options,
     pub(crate) witness: Arc<dyn Witness>,
     queues: Mutex<Queues>,
-    /// Bytes of the buffer that are free.
+    /// The free buffer space, in bytes.
     room: Semaphore,
-    /// Wakes the way to each broker.
+    /// Wakes the link task of each broker.
     links: Mutex<BTreeMap<i32, Arc<Notify>>>,
-    /// Wakes who follows the metadata.
+    /// Wakes the metadata task.
     moved: Arc<Notify>,
-    /// Wakes who waits for everything to be over.
+    /// Notified when a batch completes, to wake `flush`.
     over: Notify,
     tasks: Mutex<Vec<Task>>,
 }
 
 impl Producer {
-    /// A producer whose tasks run on that thread, where `client_encode` is charged for each batch.
+    /// Creates a producer whose tasks run on `thread`. That thread is charged `client_encode` for
+    /// each batch.
     pub fn new(
         host: &Host,
         thread: Thread,
@@ -74,7 +77,7 @@ impl Producer {
         Producer(inner)
     }
 
-    /// The number by which this producer knows a partition.
+    /// Returns the index that identifies a partition in calls to this producer.
     pub fn lane(&self, place: &Place) -> usize {
         self.0.cluster.want(&place.topic);
         let lane = self.0.queues().lane(place);
@@ -82,7 +85,7 @@ impl Producer {
         lane
     }
 
-    /// Waits for room for a record of so many bytes.
+    /// Waits for `bytes` bytes of buffer space and reserves them.
     pub async fn room(&self, bytes: u64) -> Room {
         let whole = usize::try_from(self.0.options.buffer_memory).unwrap_or(usize::MAX);
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(whole).min(u32::MAX as usize);
@@ -92,8 +95,8 @@ impl Producer {
         Room(bytes)
     }
 
-    /// Hands a record in that says it is of that time, in ms since 1970. Its value is made from its number in
-    /// the partition, in two parts.
+    /// Submits a record with the timestamp `time_ms`, in ms since the Unix epoch. `value` builds
+    /// the value, as a prefix and a body, from the record's index in its partition.
     pub fn put<'a>(
         &self,
         lane: usize,
@@ -104,7 +107,7 @@ impl Producer {
         self.0.put(lane, Fresh { time_ms, room: room.0, value: &value }, None);
     }
 
-    /// Hands a record in, and says what becomes of it.
+    /// Submits a record and returns a receiver for its outcome.
     pub fn put_and_wait<'a>(
         &self,
         lane: usize,
@@ -117,7 +120,7 @@ impl Producer {
         rx
     }
 
-    /// Lets nothing linger, and waits until all that was handed in is over.
+    /// Sends all batches without lingering and waits until every submitted record has completed.
     pub async fn flush(&self) {
         self.0.queues().hurried = true;
         self.0.wake_all();
@@ -167,7 +170,7 @@ impl Inner {
         }
     }
 
-    /// Wakes the way to a broker, which is begun if there is none.
+    /// Wakes the link task for `node`, spawning it if necessary.
     fn wake(self: &Arc<Self>, node: i32) {
         let mut links = self.links.lock();
         let wake = links.entry(node).or_insert_with(|| {
@@ -179,7 +182,7 @@ impl Inner {
         wake.notify_one();
     }
 
-    /// Wakes who follows the metadata and gets names.
+    /// Wakes the task that tracks leaders and obtains producer ids.
     pub(crate) fn look(&self) {
         self.moved.notify_one();
     }
@@ -188,7 +191,7 @@ impl Inner {
         self.links.lock().values().for_each(|link| link.notify_one());
     }
 
-    /// An attempt has ended.
+    /// Handles the result of one attempt to send a batch.
     pub(crate) fn settle(self: &Arc<Self>, parcel: Parcel, answer: Answer) {
         let lane = parcel.lane;
         let mut queues = self.queues();
@@ -200,13 +203,13 @@ impl Inner {
             Some((parcel, outcome)) => self.ended(parcel, outcome),
         }
         match leader {
-            // Another of the partition may have waited for this one, and on another way.
+            // Another batch of the partition may be waiting for this one, possibly on another link.
             Some(node) => self.wake(node),
             None => self.look(),
         }
     }
 
-    /// A parcel is over.
+    /// Reports a batch's final outcome and releases its buffer space.
     pub(crate) fn ended(&self, parcel: Parcel, outcome: Outcome) {
         self.batch(&parcel, |batch| match outcome {
             Outcome::LeftOut => self.witness.skipped(batch),
@@ -219,14 +222,15 @@ impl Inner {
         self.over.notify_waiters();
     }
 
-    /// Shows a parcel to a witness.
+    /// Calls `f` with the description of a batch that a `Witness` receives.
     pub(crate) fn batch(&self, parcel: &Parcel, show: impl FnOnce(&Batch<'_>)) {
         let place = self.queues().place(parcel.lane).clone();
         let Parcel { number, first, count, since, attempts, .. } = *parcel;
         show(&Batch { place: &place, number, first, count, since, attempts });
     }
 
-    /// Follows who leads, gets the producer its name, and ends what waited too long for a leader.
+    /// Tracks leaders, obtains the producer id and expires batches that waited too long for a
+    /// leader.
     async fn follow(self: Arc<Self>) {
         let clock = self.host.clock();
         loop {
@@ -253,7 +257,7 @@ impl Inner {
         }
     }
 
-    /// Gets a name for the lanes that have none.
+    /// Obtains a producer id for the partitions that have none.
     async fn name(self: Arc<Self>) {
         match self.cluster.producer_id(self.options.request_timeout).await {
             Ok((producer, epoch)) => {

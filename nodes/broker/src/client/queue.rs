@@ -1,14 +1,21 @@
-//! What a producer holds: for each partition the batches that wait, and the names under which they go.
-//! Pure: told the time and what was answered, it says what may be sent and what became of a batch.
+//! A producer's per-partition batch queues, with their producer ids and sequence numbers. This is a
+//! pure state machine: given the time and the responses, it decides what to send and the outcome of
+//! each batch.
 //!
-//! A batch is closed when it is full; it may go when it is full, has lingered, or has another behind it.
-//! With idempotence a batch gets its sequence number at its first send and keeps it. What has to be sent
-//! again goes before what is new, and alone: nothing of the partition before it may be on its way. A batch
-//! that is out of order while an earlier one is unsettled comes again after that one; the first of all that
-//! is out of order has lost its predecessor for good. From there on the partition's next batches have a
-//! higher epoch, begun when nothing under the old one is unsettled: a late copy of the old is then refused.
-//! Source: Kafka's RecordAccumulator and TransactionManager (KIP-98, KIP-360), kafka-python's likewise
-//! without idempotence. Left out: splitting of batches that are too large.
+//! A batch is closed when it is full. It is ready to send when it is full, has lingered, or has
+//! another batch behind it.
+//!
+//! With idempotence, a batch gets its sequence number when it is first sent and keeps it. A retry
+//! goes before new batches, and only when no earlier batch of the partition is in flight. A batch
+//! that is rejected as out of order is retried after any earlier unresolved batch. If there is
+//! none, its predecessor is permanently lost. The partition's later batches then use a higher
+//! producer epoch, which starts once all batches of the old epoch are resolved. The broker then
+//! rejects late copies from the old epoch.
+//!
+//! Source: Kafka's RecordAccumulator and TransactionManager (KIP-98, KIP-360), and kafka-python's
+//! equivalent without idempotence.
+//!
+//! Not supported: splitting oversized batches.
 
 use std::collections::VecDeque;
 
@@ -20,48 +27,48 @@ use super::{Options, Outcome, codes};
 use crate::Place;
 use crate::batch::{Builder, HEADER};
 
-/// Under whose name a batch goes.
+/// The producer id, epoch and sequence number of an idempotent batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Name {
     pub(crate) producer: i64,
     pub(crate) epoch: i16,
-    /// Of the first record.
+    /// The sequence number of the first record.
     pub(crate) sequence: i32,
 }
 
-/// A batch on its way.
+/// A batch that is queued or in flight.
 #[derive(Default)]
 pub(crate) struct Parcel {
     pub(crate) lane: usize,
-    /// Counted over all partitions, in the order in which batches were begun.
+    /// The batch's index in creation order, across all partitions.
     pub(crate) number: u64,
-    /// The first record, counted in its partition.
+    /// The index of the first record within its partition.
     pub(crate) first: u64,
     pub(crate) count: u64,
-    /// Until it is sealed.
+    /// `None` once the batch is sealed.
     builder: Option<Builder>,
     sealed: Bytes,
     pub(crate) name: Option<Name>,
-    /// What it may take on the wire, not compressed.
+    /// An upper bound on the uncompressed wire size.
     pub(crate) bytes: u64,
-    /// What its records take of the producer's buffer.
+    /// The buffer space that the records hold, in bytes.
     pub(crate) room: usize,
-    /// When its first record was handed in.
+    /// When the first record was submitted.
     pub(crate) since: Mono,
-    /// When it has lingered; after an attempt, when it may go again.
+    /// When the linger time ends or, after an attempt, when the retry backoff ends.
     pub(crate) ready_at: Mono,
     closed: bool,
     pub(crate) attempts: u64,
-    /// Whether an attempt may have left something in the log.
+    /// Whether an earlier attempt may have appended the batch to the log.
     pub(crate) lost: bool,
     pub(crate) waiters: Vec<oneshot::Sender<Outcome>>,
 }
 
-/// What goes now.
+/// The batches dequeued for one request.
 #[derive(Default)]
 pub(crate) struct Taken {
     pub(crate) parcels: Vec<Parcel>,
-    /// What never goes.
+    /// Batches that are skipped and never sent.
     pub(crate) left_out: Vec<Parcel>,
 }
 
@@ -71,7 +78,7 @@ impl Parcel {
         self.attempts == 0 && !self.closed
     }
 
-    /// The batch as it goes over the wire, the same at every attempt.
+    /// Returns the encoded batch, which is identical for every attempt.
     pub(crate) fn seal(&mut self) -> Bytes {
         if let Some(builder) = self.builder.take() {
             let name = self.name.map(|n| (n.producer, n.epoch, n.sequence));
@@ -80,66 +87,66 @@ impl Parcel {
         self.sealed.clone()
     }
 
-    /// Whether it is what its first attempt sends.
+    /// Whether the batch has already been encoded.
     pub(crate) fn sealed(&self) -> bool {
         self.builder.is_none()
     }
 }
 
-/// Bytes before a record's content.
+/// The length of the prefix of a record's value, in bytes.
 pub(crate) const HEAD: usize = 16;
 
-/// A record that is handed in.
+/// A record that is being submitted.
 pub(crate) struct Fresh<'a, 'b> {
     /// Milliseconds since 1970.
     pub(crate) time_ms: i64,
-    /// What it takes of the buffer.
+    /// The buffer space reserved for the record, in bytes.
     pub(crate) room: usize,
-    /// Makes the value from the record's number in its partition: its first bytes, and the rest.
+    /// Builds the value, as a prefix and a body, from the record's index in its partition.
     pub(crate) value: &'a dyn Fn(u64) -> ([u8; HEAD], &'b [u8]),
 }
 
-/// How an attempt ended.
+/// The result of one attempt to send a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Stored {
-        /// -1 if the broker does not say.
+        /// The base offset; -1 if the broker did not report one.
         offset: i64,
     },
     Refused {
         code: i16,
     },
-    /// It left, and there was no answer.
+    /// The request was sent, but no response arrived.
     Lost,
-    /// Its time is over while it is on its way.
+    /// The delivery timeout expired while the batch was in flight.
     Expired,
 }
 
-/// What became of a parcel that is over; `None` if it waits for its next attempt.
+/// A completed batch and its outcome, or `None` if the batch is queued for a retry.
 pub(crate) type Settled = Option<(Parcel, Outcome)>;
 
 struct Lane {
     place: Place,
     leader: Option<i32>,
-    /// Records handed in.
+    /// The number of records submitted so far.
     handed: u64,
     queue: VecDeque<Parcel>,
-    /// Numbers of those on their way, ascending.
+    /// The numbers of the in-flight batches, in ascending order.
     flying: Vec<u64>,
-    /// Producer and epoch of its next batch.
+    /// The producer id and epoch for the next batch.
     name: Option<(i64, i16)>,
     sequence: i32,
-    /// A batch under the present epoch is missing, or nobody knows.
+    /// Whether a batch of the current epoch is, or may be, missing from the log.
     torn: bool,
 }
 
-/// What is to be done after a record was handed in.
+/// The task to wake after a record is submitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wake {
     Nobody,
-    /// The way to this broker.
+    /// The link task for this broker.
     Leader(i32),
-    /// Whoever finds out who leads.
+    /// The task that looks up leaders.
     Metadata,
 }
 
@@ -148,13 +155,13 @@ pub(crate) enum Wake {
 pub(crate) struct Queues {
     options: Options,
     lanes: Vec<Lane>,
-    /// Batches begun so far.
+    /// The number of batches created so far.
     begun: u64,
-    /// Batches that are not over.
+    /// The number of batches that have not completed.
     pub(crate) open: u64,
-    /// Nothing lingers any more.
+    /// Whether to send batches without lingering.
     pub(crate) hurried: bool,
-    /// What failed is sent again at once.
+    /// Whether to retry without backoff.
     pub(crate) hasty: bool,
 }
 
@@ -163,7 +170,7 @@ impl Queues {
         Queues { options: options.clone(), ..Queues::default() }
     }
 
-    /// The lane of a partition, made if there is none.
+    /// Returns the index of a partition's queue, creating the queue if necessary.
     pub(crate) fn lane(&mut self, place: &Place) -> usize {
         if let Some(at) = self.lanes.iter().position(|l| l.place == *place) {
             return at;
@@ -182,12 +189,12 @@ impl Queues {
         &self.lanes[lane].place
     }
 
-    /// Who leads the partition, as far as is known.
+    /// Returns the partition's last known leader.
     pub(crate) fn leader(&self, lane: usize) -> Option<i32> {
         self.lanes[lane].leader
     }
 
-    /// Tells who leads. Says who is new among those for whom something waits.
+    /// Updates each partition's leader. Returns the new leaders that have batches queued.
     pub(crate) fn lead(&mut self, leader: impl Fn(&Place) -> Option<i32>) -> Vec<i32> {
         let mut found = Vec::new();
         for lane in &mut self.lanes {
@@ -203,12 +210,12 @@ impl Queues {
         found
     }
 
-    /// Whether something waits for a leader to be found.
+    /// Whether a partition has queued batches but no known leader.
     pub(crate) fn leaderless(&self) -> bool {
         self.lanes.iter().any(|l| l.leader.is_none() && !l.queue.is_empty())
     }
 
-    /// Takes a record.
+    /// Appends a record to the partition's open batch, or to a new one.
     pub(crate) fn push(
         &mut self,
         lane: usize,
@@ -244,8 +251,8 @@ impl Queues {
             self.begun += 1;
             self.open += 1;
         }
-        let parcel = lane.queue.back_mut().expect("one was there or was begun");
-        let builder = parcel.builder.as_mut().expect("it takes records");
+        let parcel = lane.queue.back_mut().expect("a batch existed or was just created");
+        let builder = parcel.builder.as_mut().expect("an open batch has a builder");
         builder.push(record.time_ms, None, Some(&[&head, content]));
         parcel.count += 1;
         parcel.bytes = builder.len() as u64;
@@ -265,20 +272,20 @@ impl Queues {
         (parcel, wake)
     }
 
-    /// Gives all lanes without a name this one.
+    /// Sets the producer id and epoch of every partition that has none.
     pub(crate) fn named(&mut self, producer: i64, epoch: i16) {
         for lane in &mut self.lanes {
             lane.name.get_or_insert((producer, epoch));
         }
     }
 
-    /// Whether a name is missing.
+    /// Whether the producer is idempotent and a partition has no producer id.
     pub(crate) fn nameless(&self) -> bool {
         self.options.idempotent && self.lanes.iter().any(|l| l.name.is_none())
     }
 
-    /// What goes to this broker now: one batch for each of its partitions, up to a request's length. A
-    /// batch that `skips` names by its number is left out, and is over.
+    /// Dequeues the batches to send to `node` now: one per partition, up to the maximum request
+    /// size. A batch whose number `skips` selects is completed without being sent.
     pub(crate) fn take(&mut self, node: i32, now: Mono, skips: impl Fn(u64) -> bool) -> Taken {
         let mut taken = Taken::default();
         let mut bytes = 0;
@@ -294,9 +301,9 @@ impl Queues {
             if !due || !fits || (self.options.idempotent && !lane.may_go()) {
                 continue;
             }
-            let mut parcel = lane.queue.pop_front().expect("looked at above");
+            let mut parcel = lane.queue.pop_front().expect("the queue was checked to be non-empty");
             if self.options.idempotent && parcel.name.is_none() {
-                let (producer, epoch) = lane.name.expect("it may go");
+                let (producer, epoch) = lane.name.expect("a sendable batch has a producer id");
                 parcel.name = Some(Name { producer, epoch, sequence: lane.sequence });
                 lane.sequence = following(lane.sequence, parcel.count);
             }
@@ -309,14 +316,15 @@ impl Queues {
         taken
     }
 
-    /// When there may be something to do for this broker's partitions though nothing happens.
+    /// Returns the next timer deadline for the partitions that `node` leads.
     pub(crate) fn next(&self, node: i32, now: Mono) -> Mono {
         let own = self.lanes.iter().filter(|l| l.leader == Some(node));
         let times = own.filter_map(|lane| lane.queue.front().map(|head| (lane, head)));
         let times = times.map(|(lane, head)| {
             let expires = head.since + self.options.delivery_timeout;
             match lane.due(now, self.hurried) {
-                // It waits for something else.
+                // The batch is ready but blocked on something else, so only its expiry needs a
+                // timer.
                 true => expires,
                 false => head.ready_at.min(expires),
             }
@@ -324,15 +332,15 @@ impl Queues {
         times.min().unwrap_or(Mono::NEVER)
     }
 
-    /// An attempt has ended.
+    /// Handles the result of an attempt, by completing the batch or queueing it for a retry.
     pub(crate) fn settle(&mut self, mut parcel: Parcel, answer: Answer, now: Mono) -> Settled {
         let lane = &mut self.lanes[parcel.lane];
         lane.flying.retain(|n| *n != parcel.number);
         let expired = now >= parcel.since + self.options.delivery_timeout;
         let code = match answer {
             Answer::Stored { offset } => return self.over(parcel, Outcome::Acked { offset }),
-            // It is in the leader's log; whether replicas have it nobody says. Kafka's own client takes that
-            // for a success, and may lose the batch with the leader.
+            // The batch is in the leader's log, but may not be replicated. Kafka's own client
+            // treats this as a success, and can lose the batch if the leader fails.
             Answer::Refused { code: code @ codes::DUPLICATE } if self.options.idempotent => {
                 return self.over(parcel, Outcome::Failed { code, unknown: true });
             }
@@ -351,7 +359,8 @@ impl Queues {
             _ => parcel.attempts <= self.options.retries,
         };
         if again && !expired {
-            // What came too early follows at once when its turn has come.
+            // A batch that overtook its predecessor is retried without backoff, once it is next in
+            // order.
             let pause = self.options.pause(parcel.attempts);
             parcel.ready_at = if early || self.hasty { now } else { now + pause };
             let at = lane.queue.partition_point(|p| p.number < parcel.number);
@@ -368,13 +377,14 @@ impl Queues {
         Some((parcel, outcome))
     }
 
-    /// Takes out what has waited too long: of this broker's partitions, or of those that nobody leads.
+    /// Removes the queued batches that have exceeded the delivery timeout, from the partitions that
+    /// `node` leads or, with `None`, from those without a leader.
     pub(crate) fn expire(&mut self, node: Option<i32>, now: Mono) -> Vec<(Parcel, Outcome)> {
         let mut out = Vec::new();
         for lane in self.lanes.iter_mut().filter(|l| l.leader == node) {
             while lane.queue.front().is_some_and(|p| now >= p.since + self.options.delivery_timeout)
             {
-                let parcel = lane.queue.pop_front().expect("looked at above");
+                let parcel = lane.queue.pop_front().expect("the queue was checked to be non-empty");
                 lane.torn |= parcel.name.is_some();
                 self.open -= 1;
                 let unknown = parcel.lost;
@@ -386,7 +396,7 @@ impl Queues {
 }
 
 impl Lane {
-    /// Whether the first that waits is to go.
+    /// Whether the batch at the head of the queue is ready to send.
     fn due(&self, now: Mono, hurried: bool) -> bool {
         let whole = |p: &Parcel| p.attempts == 0 && (p.closed || self.queue.len() > 1 || hurried);
         self.queue.front().is_some_and(|head| whole(head) || now >= head.ready_at)
@@ -397,8 +407,8 @@ impl Lane {
         waiting || self.flying.first().is_some_and(|n| *n < number)
     }
 
-    /// Whether the first that waits may go beside those that are on their way; begins a new epoch if it is
-    /// time to.
+    /// Returns whether the head batch may be sent alongside the in-flight ones. Bumps the producer
+    /// epoch if a bump is pending and nothing is in flight.
     fn may_go(&mut self) -> bool {
         let Some(head) = self.queue.front() else { return false };
         if head.name.is_some() {
@@ -407,7 +417,7 @@ impl Lane {
         if self.torn && self.flying.is_empty() {
             self.torn = false;
             self.sequence = 0;
-            // Epochs have run out: under another name.
+            // If the epoch overflows, a new producer id is needed.
             self.name =
                 self.name.and_then(|(producer, epoch)| Some((producer, epoch.checked_add(1)?)));
         }
@@ -415,7 +425,7 @@ impl Lane {
     }
 }
 
-/// The sequence number after so many records; they wrap around to 0.
+/// Returns the sequence number after `count` records, wrapping around to 0.
 fn following(sequence: i32, count: u64) -> i32 {
     ((sequence as u64 + count) % (1 << 31)) as i32
 }

@@ -1,4 +1,4 @@
-//! A producer's queues against a model of brokers, connections that break, and requests that arrive late.
+//! Tests a producer's queues against a model broker, with broken connections and delayed requests.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ fn outcome(settled: Settled) -> Option<Outcome> {
 }
 
 #[test]
-fn a_batch_goes_when_it_is_full_or_has_lingered() {
+fn batch_is_sent_when_full_or_after_linger() {
     let linger = Duration::from_millis(5);
     let mut queues = queues(&Options { linger, batch_records: 2, ..options(false) });
     assert_eq!(push(&mut queues, 0), Wake::Leader(1));
@@ -60,7 +60,7 @@ fn a_batch_goes_when_it_is_full_or_has_lingered() {
 }
 
 #[test]
-fn a_batch_has_no_more_bytes_than_it_may() {
+fn batch_does_not_exceed_batch_size() {
     let mut queues = queues(&Options { linger: Duration::from_secs(1), ..options(false) });
     for _ in 0..20 {
         push(&mut queues, 0);
@@ -75,7 +75,7 @@ fn a_batch_has_no_more_bytes_than_it_may() {
 }
 
 #[test]
-fn what_is_left_out_takes_no_sequence_number() {
+fn skipped_batch_uses_no_sequence_number() {
     let mut queues = queues(&Options { batch_records: 1, ..options(true) });
     for _ in 0..3 {
         push(&mut queues, 0);
@@ -88,7 +88,7 @@ fn what_is_left_out_takes_no_sequence_number() {
 }
 
 #[test]
-fn a_refusal_that_comes_from_a_gap_waits_for_what_was_before() {
+fn out_of_order_batch_waits_for_its_predecessor() {
     let mut queues = queues(&Options { batch_records: 1, ..options(true) });
     for _ in 0..3 {
         push(&mut queues, 0);
@@ -99,17 +99,17 @@ fn a_refusal_that_comes_from_a_gap_waits_for_what_was_before() {
     let name = first.name;
     assert!(queues.settle(first, Answer::Refused { code: 19 }, at(1)).is_none());
     assert!(queues.settle(second, Answer::Refused { code: 45 }, at(1)).is_none());
-    assert!(take(&mut queues, 2).is_none(), "the first waits for its pause, the rest for it");
+    assert!(take(&mut queues, 2).is_none(), "the first batch is backing off and blocks the rest");
     let again = take(&mut queues, 11).unwrap();
     assert_eq!((again.number, again.name, again.attempts), (sent, name, 2));
-    assert!(take(&mut queues, 11).is_none(), "what comes again goes alone");
+    assert!(take(&mut queues, 11).is_none(), "a retry waits until no earlier batch is in flight");
     let stored = outcome(queues.settle(again, Answer::Stored { offset: 4 }, at(12)));
     assert_eq!(stored, Some(Outcome::Acked { offset: 4 }));
     assert_eq!(take(&mut queues, 12).unwrap().name.map(|n| n.sequence), Some(1));
 }
 
 #[test]
-fn after_a_loss_the_next_epoch_begins_when_nothing_is_on_its_way() {
+fn epoch_is_bumped_after_loss_once_nothing_is_in_flight() {
     let mut queues = queues(&Options { batch_records: 1, retries: 0, ..options(true) });
     for _ in 0..3 {
         push(&mut queues, 0);
@@ -126,7 +126,7 @@ fn after_a_loss_the_next_epoch_begins_when_nothing_is_on_its_way() {
 }
 
 #[test]
-fn an_answer_says_whether_the_record_may_be_there() {
+fn error_code_determines_whether_outcome_is_unknown() {
     let told = |code| {
         let mut queues = queues(&Options { retries: 0, ..options(false) });
         push(&mut queues, 0);
@@ -140,7 +140,7 @@ fn an_answer_says_whether_the_record_may_be_there() {
 }
 
 #[test]
-fn what_waits_too_long_is_over() {
+fn queued_batch_expires_after_delivery_timeout() {
     let mut queues = queues(&options(false));
     push(&mut queues, 0);
     assert_eq!(queues.next(1, at(0)), at(10_000));
@@ -156,19 +156,19 @@ fn sequence_numbers_wrap() {
     assert_eq!(following(i32::MAX - 1, 3), 1);
 }
 
-/// A partition as its broker keeps it, with a window of five batches.
+/// A model of a broker's partition, with a deduplication window of five batches.
 #[derive(Default)]
 struct Model {
     /// The record at each offset.
     log: Vec<u64>,
-    /// The producer's, once one is known.
+    /// The producer's epoch, once known.
     epoch: Option<i16>,
     next: i32,
-    /// Sequence and offset of the last batches.
+    /// The sequence number and offset of the most recent batches.
     window: VecDeque<(i32, i64)>,
 }
 
-/// A request of one batch, as it travels.
+/// A produce request with one batch.
 #[derive(Clone)]
 struct Sent {
     name: Option<Name>,
@@ -216,12 +216,13 @@ struct Rig {
     queues: Queues,
     model: Model,
     now: u64,
-    /// On the present connection: the parcel, and the answer once the broker has given it.
+    /// The batches in flight on the current connection, each with its result once the broker has
+    /// responded.
     flights: VecDeque<(Parcel, Option<Answer>)>,
-    /// On connections that are gone, to be delivered or not.
+    /// Requests on closed connections, which may still reach the broker.
     ghosts: Vec<Sent>,
     told: Vec<(u64, u64, Outcome)>,
-    /// Records that were handed in.
+    /// The number of records submitted.
     handed: u64,
 }
 
@@ -272,13 +273,14 @@ impl Rig {
         }
     }
 
-    /// The broker looks at the next request.
+    /// Lets the broker handle the next request.
     fn serve(&mut self, how: u8) {
         let Some((parcel, answer)) = self.flights.iter_mut().find(|(_, a)| a.is_none()) else {
             return;
         };
         *answer = Some(match how {
-            // Refused before the append, and in doubt after it.
+            // Code 19 rejects the batch before the append. Code 7 leaves the outcome unknown after
+            // it.
             0 | 1 => Answer::Refused { code: 19 },
             2 => match self.model.append(&Rig::sent(parcel)) {
                 Ok(_) => Answer::Refused { code: 7 },
@@ -322,7 +324,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_record_is_there_as_its_producer_was_told(
+    fn log_matches_reported_outcomes(
         choices in prop::collection::vec(any::<u8>(), 0..300),
         idempotent in any::<bool>(),
         retries in 0u64..4,
@@ -339,10 +341,10 @@ proptest! {
         };
         choices.iter().for_each(|choice| rig.step(*choice));
         rig.finish();
-        prop_assert_eq!(rig.queues.open, 0, "everything comes to an end");
+        prop_assert_eq!(rig.queues.open, 0, "every batch must complete");
         let told: u64 = rig.told.iter().map(|(_, count, _)| count).sum();
         prop_assert_eq!(told, rig.handed);
-        // What is on its way on connections that are gone arrives after all.
+        // Requests on closed connections finally arrive.
         for ghost in std::mem::take(&mut rig.ghosts) {
             let _ = rig.model.append(&ghost);
         }
@@ -359,7 +361,7 @@ proptest! {
                     Outcome::Failed { unknown: false, .. } => prop_assert_eq!(there, 0),
                     _ => {}
                 }
-                prop_assert!(!idempotent || there <= 1, "{} is there {} times", record, there);
+                prop_assert!(!idempotent || there <= 1, "{} is in the log {} times", record, there);
             }
         }
         if idempotent {

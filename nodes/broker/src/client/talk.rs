@@ -1,6 +1,8 @@
-//! A client's questions in Kafka's messages, and what of the answers it needs: Produce, Fetch, ListOffsets,
-//! Metadata, CreateTopics and InitProducerId, one version of each, which this broker serves.
-//! Left out: what of the answers nobody asks about, and other versions for other brokers.
+//! Builds a client's Kafka requests and extracts the needed fields from the responses: Produce,
+//! Fetch, ListOffsets, Metadata, CreateTopics and InitProducerId. Each uses one version that this
+//! broker serves.
+//!
+//! Not supported: unused response fields, and other request versions for other brokers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,17 +26,17 @@ use crate::Place;
 use crate::channel::Channel;
 use crate::wire::{FetchedPartition, Fetching, Produced, ProducedTopic, text, topic_name};
 
-/// What a broker says of partitions: place, code, offset.
+/// Per-partition results: partition, error code and offset.
 pub(crate) type Offsets = Vec<(Place, i16, i64)>;
 
 pub(super) fn ms(d: Duration) -> i32 {
     i32::try_from(d.as_millis()).unwrap_or(i32::MAX)
 }
 
-/// Things of one topic, by partition.
+/// A topic's name and its items, each with a partition index.
 type OfTopic<T> = (Arc<str>, Vec<(i32, T)>);
 
-/// Groups things of partitions by topic; those of one topic need not stand together.
+/// Groups per-partition items by topic. Items of the same topic need not be adjacent.
 pub(super) fn by_topic<T>(all: impl IntoIterator<Item = (Place, T)>) -> Vec<OfTopic<T>> {
     let mut topics: Vec<OfTopic<T>> = Vec::new();
     for (place, thing) in all {
@@ -47,7 +49,7 @@ pub(super) fn by_topic<T>(all: impl IntoIterator<Item = (Place, T)>) -> Vec<OfTo
     topics
 }
 
-/// What an answer has for a topic's partitions, by place.
+/// Pairs each per-partition item of a topic's response with its partition.
 pub(super) fn placed<T, I: Fn(&T) -> i32>(
     topic: &str,
     all: Vec<T>,
@@ -64,7 +66,7 @@ fn produced(acks: i16, timeout: Duration, batches: Vec<(Place, Bytes)>) -> Produ
     Produced { acks, timeout_ms: ms(timeout), topics: topics.collect() }
 }
 
-/// Sends batches, one for a partition, and says what became of each that the answer names.
+/// Sends one batch per partition and returns the result for each partition in the response.
 pub(crate) fn produce(
     channel: &Channel,
     acks: i16,
@@ -82,7 +84,7 @@ pub(crate) fn produce(
     }
 }
 
-/// Sends batches of which nobody says what becomes.
+/// Sends batches with acks = 0, which gets no response.
 pub(crate) async fn produce_unanswered(
     channel: &Channel,
     batches: Vec<(Place, Bytes)>,
@@ -90,15 +92,15 @@ pub(crate) async fn produce_unanswered(
     channel.tell(9, &produced(0, Duration::ZERO, batches)).await
 }
 
-/// What a broker says of the cluster.
+/// The cluster metadata from one response.
 pub(crate) struct View {
     pub(crate) brokers: BTreeMap<i32, Addr>,
     pub(crate) leaders: BTreeMap<Arc<str>, Vec<Option<i32>>>,
-    /// Whether something that was asked for is not known, or not for long.
+    /// Whether a requested topic or one of its leaders is missing.
     pub(crate) lacks: bool,
 }
 
-/// Asks who leads these topics.
+/// Requests the brokers and the partition leaders of `topics`.
 pub(crate) async fn metadata(channel: Channel, topics: Vec<Arc<str>>) -> io::Result<View> {
     let named =
         |topic: &Arc<str>| MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
@@ -129,7 +131,7 @@ fn view(answer: MetadataResponse, topics: &[Arc<str>]) -> View {
     View { brokers, leaders, lacks }
 }
 
-/// Creates a topic; says Kafka's code.
+/// Creates a topic and returns Kafka's error code.
 pub(crate) async fn create(
     channel: Channel,
     topic: &str,
@@ -148,7 +150,7 @@ pub(crate) async fn create(
     code.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// Gets an id for a producer; the inner error is Kafka's code.
+/// Requests a producer id and epoch. The inner error is Kafka's error code.
 pub(crate) async fn producer_id(channel: Channel) -> io::Result<Result<(i64, i16), i16>> {
     let asked = InitProducerIdRequest::default()
         .with_transactional_id(None)
@@ -162,11 +164,12 @@ pub(crate) async fn producer_id(channel: Channel) -> io::Result<Result<(i64, i16
     })
 }
 
-/// The offset to ask for what is first, and what is after the last.
+/// The special ListOffsets timestamps for the log start offset and the end offset.
 pub(crate) const EARLIEST: i64 = -2;
 pub(crate) const LATEST: i64 = -1;
 
-/// Asks for offsets by time, or by `EARLIEST` and `LATEST`: place, code, offset.
+/// Looks up offsets by timestamp, `EARLIEST` or `LATEST`. Returns the partition, error code and
+/// offset for each.
 pub(crate) async fn offsets(channel: Channel, wanted: Vec<(Place, i64)>) -> io::Result<Offsets> {
     let topics = by_topic(wanted).into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(index, time)| {
@@ -187,7 +190,7 @@ pub(crate) async fn offsets(channel: Channel, wanted: Vec<(Place, i64)>) -> io::
     Ok(found.map(|(place, p)| (place, p.error_code, p.offset)).collect())
 }
 
-/// Fetches from these offsets on.
+/// Fetches each partition from the given offset.
 pub(crate) async fn fetch(
     channel: Channel,
     from: Vec<(Place, i64)>,
@@ -216,7 +219,10 @@ pub(crate) async fn fetch(
         .with_topics(topics.collect());
     let answer = channel.call(12, &Fetching(asked)).await?;
     if answer.error != 0 {
-        return Err(io::Error::other(format!("a fetch is refused: code {}", answer.error)));
+        return Err(io::Error::other(format!(
+            "the broker rejected the fetch with error code {}",
+            answer.error
+        )));
     }
     let topics = answer.topics.into_iter();
     Ok(topics.flat_map(|t| placed(&t.name, t.partitions, |part| part.partition)).collect())

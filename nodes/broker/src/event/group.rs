@@ -1,75 +1,75 @@
-//! What is said of consumer groups: by their coordinator, when the log has a new generation, and by their
-//! members, who know which partitions they read, from where on, what they have done with, and what they were
-//! told of their commits. Checks rest on what members say: it is what a user of Kafka sees.
+//! Consumer group events. The coordinator emits one when a new generation is in the log. Members
+//! emit their assignments, start offsets, processed records and commit results. Checks rely on the
+//! members' events, because they reflect what a Kafka user sees.
 //!
-//! A member says when it asks as well as when it is answered, because only what was asked after another
-//! answer came has to know of that. Left out: heartbeats.
+//! Members emit an event for the request as well as for the response, because a request only has to
+//! reflect responses that arrived before it was sent. Heartbeats have no events.
 
 use std::sync::Arc;
 
 use crate::place::Place;
 
 host::events! {
-    /// A fact about a consumer group.
+    /// An event about a consumer group.
     pub enum GroupEvent: "group" {
-        /// The log has a generation; the coordinator says so.
+        /// The coordinator has stored a new generation in the log.
         Generation = "generation" {
             /// The group.
             group: Arc<str>,
-            /// Its number.
+            /// The generation id.
             generation: i32,
-            /// How many members it has.
+            /// The number of members.
             members: u64,
-        } => Story, "generation {generation} of {group}, {members} members";
-        /// A member asks to be in the next generation.
+        } => Story, "generation {generation} of {group}, {}", host::human::counted(*members, "members");
+        /// A member sent a request to join the next generation.
         Joins = "group_join_sent" {
             /// The group.
             group: Arc<str>,
-        } => Fine, "joins {group}";
-        /// It is in one.
+        } => Fine, "requests to join {group}";
+        /// A member joined a generation.
         Joined = "group_joined" {
             /// The group.
             group: Arc<str>,
             /// The generation.
             generation: i32,
-            /// Its own name, or else its id.
+            /// The member's instance id if it has one, otherwise its member id.
             member: Arc<str>,
-        } => Detail, "is in generation {generation} of {group}";
-        /// It has its part.
+        } => Detail, "joined generation {generation} of {group}";
+        /// A member received its assignment.
         Assigned = "group_assigned" {
             /// The group.
             group: Arc<str>,
             /// The generation.
             generation: i32,
-            /// Its own name, or else its id.
+            /// The member's instance id if it has one, otherwise its member id.
             member: Arc<str>,
-            /// What it reads.
+            /// The assigned partitions.
             places: Vec<Place>,
-        } => Detail, "reads {} of {group}, generation {generation}", list(places);
-        /// It asks how far the group has come in a partition.
+        } => Detail, "is assigned {} in {group}, generation {generation}", list(places);
+        /// A member requested the group's committed offset for a partition.
         Asks = "group_offset_asked" {
             /// The partition.
             place: Place,
             /// The group.
             group: Arc<str>,
-        } => Fine, "asks for {group} in {place}";
-        /// It is told.
+        } => Fine, "requests the committed offset of {group} for {place}";
+        /// The group's committed offset for a partition was returned.
         Found = "group_offset_found" {
             /// The partition.
             place: Place,
             /// The group.
             group: Arc<str>,
-            /// The next record; -1 if nothing was committed.
+            /// The next offset to read; -1 if nothing was committed.
             offset: i64,
-        } => Fine, "{group} has come to {offset} in {place}";
-        /// Nobody could say it after a blackout.
+        } => Fine, "committed offset of {group} for {place} is {offset}";
+        /// The group's committed offset could not be read after the final fault.
         Unread = "group_offset_unread" {
             /// The partition.
             place: Place,
             /// The group.
             group: Arc<str>,
-        } => Detail, "cannot find out how far {group} has come in {place}";
-        /// It has done with records.
+        } => Detail, "cannot read the committed offset of {group} for {place}";
+        /// A member finished processing records.
         Consumed = "group_consumed" {
             /// The partition.
             place: Place,
@@ -81,8 +81,8 @@ host::events! {
             first: i64,
             /// The offset after the last.
             end: i64,
-        } => Fine, "{group} has done with {first}..{end} of {place}";
-        /// It commits.
+        } => Fine, "{group} processed {first}..{end} of {place}";
+        /// A member sent an offset commit.
         Commits = "group_commit_sent" {
             /// The partition.
             place: Place,
@@ -90,10 +90,10 @@ host::events! {
             group: Arc<str>,
             /// The generation.
             generation: i32,
-            /// The next record.
+            /// The next offset to read.
             offset: i64,
         } => Fine, "{group} commits {offset} of {place}, generation {generation}";
-        /// The commit is acknowledged.
+        /// An offset commit was acknowledged.
         Committed = "group_committed" {
             /// The partition.
             place: Place,
@@ -101,23 +101,23 @@ host::events! {
             group: Arc<str>,
             /// The generation.
             generation: i32,
-            /// The next record.
+            /// The next offset to read.
             offset: i64,
         } => Fine, "{group} has committed {offset} of {place}, generation {generation}";
-        /// It is not.
+        /// An offset commit was rejected or got no response.
         CommitRefused = "group_commit_refused" {
             /// The group.
             group: Arc<str>,
             /// The generation.
             generation: i32,
-            /// Kafka's error code; 0 if there was no answer.
+            /// Kafka's error code; 0 if there was no response.
             code: i16,
-        } => Detail, "{group}: a commit of generation {generation} is refused ({code})";
-        /// It leaves, or begins anew.
+        } => Detail, "{group}: commit failed in generation {generation} (error {code})";
+        /// A member left the group, or lost its membership and must rejoin.
         Left = "group_left" {
             /// The group.
             group: Arc<str>,
-        } => Detail, "is out of {group}";
+        } => Detail, "left {group}";
     }
 }
 

@@ -3,17 +3,17 @@
 //! The metrics `no_ack_max` and `records_unfinished` depend on them.
 
 host::events! {
-    /// A change of the records that wait to be sent.
+    /// A change in the number of records that are waiting to be sent.
     #[derive(Copy)]
     pub enum ProducerEvent: "producer" {
         /// The application submits records. They may still have to wait for buffer space.
         Submitted = "records_submitted" {
-            /// How many.
+            /// The number of records.
             count: u64,
         } => Fine, "submits {count} records";
         /// Submitted records are dropped unsent, because a shrunk plan omits their batch.
         Omitted = "records_omitted" {
-            /// How many.
+            /// The number of records.
             count: u64,
         } => Fine, "the plan omits {count} records";
     }
