@@ -4,8 +4,8 @@
 //! the producer built them.
 //!
 //! [`run`] is the node's entry point, called at each boot. [`client`] uses the same wire protocol
-//! as real clients. Where the brokers in the incident reports use a different design, a setting in
-//! `config` selects it.
+//! as real clients. Where the brokers in the reports `chronik_backpressure` and `chronik_releases`
+//! use a different design, a setting in `config` selects it.
 //!
 //! Not supported: transactions, quotas, authentication, topic compaction.
 
