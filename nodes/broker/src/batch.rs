@@ -1,9 +1,11 @@
-//! Kafka's record batch, version 2: what producers make, brokers store and consumers get, byte for byte.
-//! Only the first 16 bytes, which the checksum does not cover, are a broker's to change: the base offset and
-//! the leader's epoch. Whatever comes from outside is checked here before anything is allocated for it.
+//! Kafka's record batch format, version 2. Producers, brokers and consumers all use the same bytes.
+//! A broker may change only the *stamp*: the first 16 bytes, which hold the base offset and the
+//! leader epoch and are not covered by the checksum. External input is validated here before any
+//! memory is allocated for it.
 //!
-//! Left out: the older message sets (refused), transactions and control batches (refused where a producer
-//! sends them), time stamps that the broker sets. Source: the `RecordBatch` section of Kafka's documentation.
+//! Not supported: legacy message sets (rejected), transactions and control batches (rejected if a
+//! producer sends them), and broker-assigned timestamps. Source: the `RecordBatch` section of
+//! Kafka's documentation.
 
 mod codec;
 mod gzip;
@@ -31,20 +33,21 @@ pub(crate) use walk::first_since;
 
 use crate::config::Own;
 
-/// Bytes of a batch before its first record.
+/// The length of a batch header in bytes. The first record follows it.
 pub(crate) const HEADER: usize = 61;
-/// Bytes before what the batch's length counts, and before what a broker never changes.
+/// The position after the length field. The batch length counts the bytes from here on.
 const LENGTH_END: usize = 12;
-/// Where the bytes begin that are the producer's alone.
+/// The length of the stamp: base offset, batch length and leader epoch. A broker never changes
+/// later bytes.
 pub(crate) const STAMP: usize = 16;
-/// Where the bytes begin that the checksum covers.
+/// The position of the first byte that the checksum covers.
 const SUMMED: usize = 21;
 
 const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 const LOG_APPEND_TIME: i16 = 0x08;
 
-/// What a batch says of itself.
+/// The parsed header of a record batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     /// The offset of the first record.
@@ -53,70 +56,71 @@ pub(crate) struct Header {
     pub(crate) leader_epoch: i32,
     /// CRC-32C over everything from the attributes on.
     pub(crate) crc: u32,
-    /// Codec, kind of time stamp, transactional, control.
+    /// Flags for the codec, the timestamp type, and transactional and control batches.
     pub(crate) attributes: i16,
-    /// The last record's offset, counted from the first.
+    /// The last record's offset, relative to `base_offset`.
     pub(crate) last_offset_delta: i32,
-    /// Milliseconds since 1970 from which the records' time stamps count.
+    /// The base for the records' timestamp deltas, in ms since the Unix epoch.
     pub(crate) base_timestamp: i64,
-    /// The latest time stamp, ms since 1970.
+    /// The largest record timestamp, in ms since the Unix epoch.
     pub(crate) max_timestamp: i64,
-    /// The idempotent producer; -1 if there is none.
+    /// The id of the idempotent producer, or -1 if the producer is not idempotent.
     pub(crate) producer: i64,
-    /// Its epoch.
+    /// The epoch of the idempotent producer.
     pub(crate) producer_epoch: i16,
-    /// The number of the first record.
+    /// The sequence number of the first record.
     pub(crate) sequence: i32,
-    /// How many records.
+    /// The number of records.
     pub(crate) count: i32,
 }
 
-/// A batch whose header and checksum are good. Cloning shares the bytes.
+/// A record batch with a valid header and checksum. Clones share the bytes.
 #[derive(Clone)]
 pub(crate) struct Batch {
     header: Header,
     form: Form,
 }
 
-/// Where its bytes are.
+/// The layout of a batch's bytes in memory.
 #[derive(Clone)]
 enum Form {
-    /// In one slice.
+    /// One contiguous slice.
     Whole(Bytes),
-    /// The first 16, which are a broker's, and what the producer sent behind them.
+    /// Two slices: the 16-byte stamp that a broker wrote, and the remaining bytes from the
+    /// producer.
     Stamped(Bytes, Bytes),
 }
 
-/// Who made the bytes.
+/// The source of the bytes, which determines how strictly they are validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trust {
-    /// A client: exactly one batch, whose records are walked and counted.
+    /// A client. Exactly one batch is allowed, and its records are parsed and counted.
     Producer,
-    /// A broker, or this broker's disk: any number of batches, of which headers and checksums are
-    /// looked at. The last may be cut off; then it is not there.
+    /// Another broker, or this broker's disk. Any number of batches is allowed, and only headers
+    /// and checksums are checked. A truncated last batch is ignored.
     Peer,
 }
 
-/// What a batch's records may come to once they are unpacked. As far back may a frame of zstd refer.
+/// The limit on a batch's decompressed size, in bytes. It equals the largest zstd window allowed.
 const UNPACKED: usize = 128 << 20;
-/// What of them may have to be in memory at once; one batch at a time may need more.
+/// The limit on the decompression buffer, in bytes. Only one batch at a time may exceed it.
 const AT_ONCE: usize = 16 << 20;
 
-/// How much may be made of what is sent.
+/// Size limits for requests and record batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limits {
-    /// Bytes of a batch as it is sent, compressed or not.
+    /// The maximum size of a batch on the wire, compressed or not, in bytes.
     pub(crate) batch: usize,
-    /// Bytes of its records once they are unpacked.
+    /// The maximum decompressed size of a batch's records, in bytes.
     pub(crate) unpacked: usize,
-    /// Bytes that a codec may need of these at once without waiting for its turn.
+    /// The maximum number of bytes that a codec may buffer without taking the large-buffer lock.
     pub(crate) at_once: usize,
-    /// Bytes of a request.
+    /// The maximum size of a request, in bytes.
     pub(crate) request: usize,
 }
 
 impl Limits {
-    /// What these two settings come to.
+    /// Derives the limits from the settings `message_max` and `request_max`.
     pub(crate) fn new(message_max: u64, request_max: u64) -> Limits {
         let bytes = |size: u64| usize::try_from(size).unwrap_or(usize::MAX);
         let batch = bytes(message_max);
@@ -124,17 +128,17 @@ impl Limits {
             batch,
             unpacked: batch.max(UNPACKED),
             at_once: batch.max(AT_ONCE),
-            // A batch that is too long is to be read all the same, to be refused as that.
+            // An oversized batch must still be read, so that it can be rejected as too large.
             request: bytes(request_max).max(batch.saturating_mul(2)),
         }
     }
 
-    /// As configured.
+    /// Derives the limits from the broker's settings.
     pub(crate) fn of(own: &Own) -> Limits {
         Limits::new(own.message_max.0, own.request_max.0)
     }
 
-    /// What is wrong with a batch of so many bytes, for who sent it.
+    /// Returns the error message for the producer of a rejected batch that is `bytes` long.
     pub(crate) fn explain(&self, error: BatchError, bytes: u64) -> String {
         match error {
             BatchError::TooLarge if bytes > self.batch as u64 => {
@@ -147,47 +151,49 @@ impl Limits {
         }
     }
 
-    /// Bytes of a connection's requests that may wait for their answers before another is read: two of a
-    /// full batch, or many short ones.
+    /// Returns the limit on a connection's in-flight request bytes, above which no further request
+    /// is read. It allows two maximum-size batches or many small ones.
     pub(crate) fn waiting(&self) -> u64 {
         (self.batch as u64).saturating_mul(2).max(1 << 20)
     }
 }
 
-/// What is wrong with a batch.
+/// The reason that a batch is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BatchError {
-    /// Its length, its checksum or its header make no sense.
+    /// The length, checksum or header is invalid.
     Corrupt(&'static str),
-    /// It is too long, as it is or unpacked.
+    /// The batch exceeds a size limit, before or after decompression.
     TooLarge,
-    /// It is of an older format.
+    /// The batch uses a legacy message format.
     UnsupportedMagic,
-    /// Its codec is unknown.
+    /// The compression codec is unknown.
     UnsupportedCodec,
-    /// Its records are not what its header says.
+    /// The records do not match the header.
     InvalidRecord(&'static str),
-    /// A broker is to put the time stamps.
+    /// The batch requests broker-assigned timestamps (`LogAppendTime`).
     InvalidTimestamp,
-    /// It belongs to a transaction.
+    /// The batch belongs to a transaction.
     Transactional,
 }
 
 impl BatchError {
-    /// Kafka's code for it, and what to say.
+    /// Returns the Kafka error code and the error message.
     fn told(self) -> (i16, &'static str) {
         match self {
             BatchError::Corrupt(why) => (2, why),
             BatchError::TooLarge => (10, "a batch is too large"),
-            BatchError::InvalidTimestamp => (32, "a producer's batch has a broker's time"),
+            BatchError::InvalidTimestamp => {
+                (32, "a producer's batch must not use LogAppendTime timestamps")
+            }
             BatchError::UnsupportedMagic => (43, "a batch is not of format 2"),
-            BatchError::Transactional => (48, "transactions are not served"),
-            BatchError::UnsupportedCodec => (76, "a batch's codec is unknown"),
+            BatchError::Transactional => (48, "transactions are not supported"),
+            BatchError::UnsupportedCodec => (76, "a batch uses an unknown compression codec"),
             BatchError::InvalidRecord(why) => (87, why),
         }
     }
 
-    /// Kafka's code for it.
+    /// Returns the Kafka error code.
     pub(crate) fn code(self) -> i16 {
         self.told().0
     }
@@ -200,7 +206,7 @@ impl fmt::Display for BatchError {
 }
 
 impl Header {
-    /// Reads the first 61 bytes of a batch; checks nothing.
+    /// Parses the first 61 bytes of a batch without validating them.
     fn parse(bytes: &[u8; HEADER]) -> Header {
         Header {
             base_offset: i64::from_be_bytes(part(bytes, 0)),
@@ -217,13 +223,13 @@ impl Header {
         }
     }
 
-    /// How its records are compressed.
+    /// Returns the compression codec of the records.
     pub(crate) fn codec(&self) -> Result<Codec, BatchError> {
         Codec::of(self.attributes)
     }
 }
 
-/// So many bytes from there on.
+/// Returns the `N` bytes that start at index `at`.
 pub(crate) fn part<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     let mut out = [0; N];
     out.copy_from_slice(&bytes[at..at + N]);
@@ -243,7 +249,7 @@ impl PartialEq for Batch {
 }
 
 impl Form {
-    /// What lies behind the first 16 bytes.
+    /// Returns the bytes after the 16-byte stamp.
     fn rest(&self) -> Bytes {
         match self {
             Form::Whole(whole) => whole.slice(STAMP..),
@@ -251,7 +257,6 @@ impl Form {
         }
     }
 
-    /// The header's bytes.
     fn head(&self) -> [u8; HEADER] {
         let mut head = [0; HEADER];
         match self {
@@ -264,7 +269,7 @@ impl Form {
         head
     }
 
-    /// What the checksum covers.
+    /// Returns the bytes that the checksum covers.
     fn summed(&self) -> &[u8] {
         match self {
             Form::Whole(whole) => &whole[SUMMED..],
@@ -281,33 +286,33 @@ impl Form {
 }
 
 impl Batch {
-    /// What it says of itself.
+    /// The parsed header.
     pub(crate) fn header(&self) -> &Header {
         &self.header
     }
 
-    /// How its records are compressed, if that is known here.
+    /// The compression codec, or `None` if it is unknown.
     pub(crate) fn codec(&self) -> Option<Codec> {
         self.header.codec().ok()
     }
 
-    /// The offset of its first record.
+    /// The offset of the first record.
     pub(crate) fn first(&self) -> i64 {
         self.header.base_offset
     }
 
-    /// The offset of its last record.
+    /// The offset of the last record.
     pub(crate) fn last(&self) -> i64 {
         self.header.base_offset + i64::from(self.header.last_offset_delta)
     }
 
-    /// Bytes on the wire and on the disk.
+    /// The size in bytes, which is the same on the wire and on disk.
     pub(crate) fn len(&self) -> u64 {
         self.form.len() as u64
     }
 
-    /// The same batch at an offset, as the leader of that epoch puts it. Offsets must leave room for the
-    /// last one.
+    /// Returns this batch with the given base offset and leader epoch. The offset of the last
+    /// record must not overflow.
     pub(crate) fn stamped(&self, base_offset: i64, epoch: i32) -> Batch {
         if self.header.base_offset == base_offset && self.header.leader_epoch == epoch {
             return self.clone();
@@ -322,7 +327,7 @@ impl Batch {
         Batch { header, form }
     }
 
-    /// All its bytes; what the producer sent is shared, not copied.
+    /// Returns the encoded batch. The producer's bytes are shared, not copied.
     pub(crate) fn chunks(&self) -> Chunks {
         match &self.form {
             Form::Whole(whole) => whole.clone().into(),
@@ -334,18 +339,19 @@ impl Batch {
         }
     }
 
-    /// Its records, compressed as they are.
+    /// Returns the records without decompressing them.
     fn payload(&self) -> Bytes {
         self.form.rest().slice(HEADER - STAMP..)
     }
 
-    /// The same batch for who keeps it longer than the message that brought it: `own` bytes for its partition
-    /// among `whole`. All of them would stay in memory with it, so it is copied where most are others'.
+    /// Prepares the batch to outlive its message, in which its partition takes `partition_bytes` of
+    /// `message_bytes`. A shared batch keeps the whole message in memory, so it is copied if most
+    /// of the message belongs to other partitions.
     pub(crate) fn kept(self, own: u64, whole: u64) -> Batch {
         if 2 * own < whole { self.detached() } else { self }
     }
 
-    /// The same batch in memory of its own.
+    /// Returns a copy of the batch in its own allocation.
     pub(crate) fn detached(&self) -> Batch {
         let mut whole = BytesMut::with_capacity(self.form.len());
         for chunk in self.chunks().parts() {
@@ -355,14 +361,16 @@ impl Batch {
     }
 }
 
-/// How long the batch is that begins with these bytes; `None` if they do not reach that far.
+/// Returns the total length of the batch at the start of `bytes`, or `None` if the length field is
+/// incomplete.
 fn length(bytes: &[u8], longest: usize) -> Result<Option<usize>, BatchError> {
     if bytes.len() < LENGTH_END {
         return Ok(None);
     }
     let length = usize::try_from(i32::from_be_bytes(part(bytes, 8)))
         .map_err(|_| BatchError::Corrupt("a batch's length is negative"))?;
-    // The format's number stands at the same place in all formats, and lengths mean the same.
+    // All format versions have the magic byte at the same position and define the length in the
+    // same way.
     if let Some(&magic) = bytes.get(STAMP) {
         check_magic(magic)?;
     }
@@ -383,7 +391,7 @@ fn check_magic(magic: u8) -> Result<(), BatchError> {
     }
 }
 
-/// The batch that is these bytes, if header and checksum are good.
+/// Validates the header and checksum, and returns the batch.
 fn checked(form: Form) -> Result<Batch, BatchError> {
     let head = form.head();
     check_magic(head[STAMP])?;
@@ -395,7 +403,8 @@ fn checked(form: Form) -> Result<Batch, BatchError> {
     Ok(Batch { header, form })
 }
 
-/// The batch at the beginning of `bytes`; `None` if it is cut off. Length, header and checksum are checked.
+/// Parses the batch at the start of `bytes` and validates its length, header and checksum. Returns
+/// `None` if it is truncated.
 pub(crate) fn next(bytes: &Bytes, longest: usize) -> Result<Option<Batch>, BatchError> {
     match length(bytes, longest)? {
         Some(length) if length <= bytes.len() => {
@@ -405,11 +414,13 @@ pub(crate) fn next(bytes: &Bytes, longest: usize) -> Result<Option<Batch>, Batch
     }
 }
 
-/// What must hold of every batch that brokers have accepted. They may hold fewer records than offsets, so
-/// only producers are held to equality.
+/// Validates the record count and offset range. A stored batch may have fewer records than offsets,
+/// so equality is required only of producers.
 fn check_numbers(header: &Header) -> Result<(), BatchError> {
     if header.last_offset_delta < 0 || header.count < 0 {
-        return Err(BatchError::Corrupt("a batch counts backwards"));
+        return Err(BatchError::Corrupt(
+            "a batch has a negative record count or last offset delta",
+        ));
     }
     let last = header.base_offset.checked_add(i64::from(header.last_offset_delta));
     if header.base_offset < 0 || last.is_none_or(|last| last == i64::MAX) {
@@ -418,7 +429,7 @@ fn check_numbers(header: &Header) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// The batches of `bytes`, which they share.
+/// Parses `bytes` into batches without copying.
 pub(crate) fn batches(
     bytes: impl Into<Chunks>,
     trust: Trust,
@@ -430,15 +441,16 @@ pub(crate) fn batches(
     }
     let mut out = Vec::new();
     let mut parts = bytes.parts().cloned().collect::<VecDeque<_>>();
-    // What a broker stored may be older than the limit of today.
+    // No size limit applies, because a stored batch may predate the current limit.
     while let Some(form) = next_form(&mut parts)? {
         out.push(checked(form)?);
     }
     Ok(out)
 }
 
-/// Takes the next batch off a rope; `None` if it is cut off, or there is none. As brokers send them, a
-/// batch is one slice or two, the stamp and the rest. What lies in other ways is put together first.
+/// Removes the next batch from the front of `parts`. Returns `None` if there is none or it is
+/// truncated. Brokers send a batch as one slice or as two (the stamp and the rest). Any other
+/// layout is concatenated first.
 fn next_form(parts: &mut VecDeque<Bytes>) -> Result<Option<Form>, BatchError> {
     while let Some(here) = parts.front_mut() {
         let length = length(here, usize::MAX)?;
@@ -478,7 +490,7 @@ fn producers(bytes: Bytes, limits: &Limits) -> Result<Batch, BatchError> {
     }
     let header = &batch.header;
     if header.attributes & CONTROL != 0 {
-        return Err(BatchError::InvalidRecord("a producer sends a control batch"));
+        return Err(BatchError::InvalidRecord("a producer must not send a control batch"));
     }
     if header.attributes & TRANSACTIONAL != 0 {
         return Err(BatchError::Transactional);
@@ -487,10 +499,14 @@ fn producers(bytes: Bytes, limits: &Limits) -> Result<Batch, BatchError> {
         return Err(BatchError::InvalidTimestamp);
     }
     if header.count < 1 || header.last_offset_delta != header.count - 1 {
-        return Err(BatchError::InvalidRecord("a batch's count is not that of its offsets"));
+        return Err(BatchError::InvalidRecord(
+            "a batch's record count does not match its offset range",
+        ));
     }
     if header.producer >= 0 && (header.producer_epoch < 0 || header.sequence < 0) {
-        return Err(BatchError::InvalidRecord("an idempotent batch has no number"));
+        return Err(BatchError::InvalidRecord(
+            "an idempotent batch has no producer epoch or sequence number",
+        ));
     }
     walk::walk(&batch, limits, |_| {})?;
     Ok(batch)

@@ -1,12 +1,13 @@
-//! Retention: now and then one task looks which segments are too old or too many, and has the log begin
-//! behind them. It runs from when a log has settings under which anything goes. Leaders delete, up to their
-//! high watermark; followers learn from them where the log begins.
+//! Log retention. One task periodically finds segments that exceed the age or size limit and
+//! advances the log start offset past them. It starts when the first log gets a policy that deletes
+//! data. Leaders delete only up to their high watermark. Followers get the log start offset from
+//! their leader.
 //!
-//! A segment's age is the time that has passed on this broker since it saw the segment closed, while it was
-//! up. Neither the wall clock nor the records' time stamps count, so a clock that steps, or a client whose
-//! clock is wrong, deletes nothing. Ages are noted on the disk at each look, for the next start; what is
-//! noted wrongly or not at all begins anew at zero, and records stay longer. Kafka compares the records'
-//! greatest time stamp with the wall clock, and refuses stamps from the future for that reason (KIP-937).
+//! A segment's age is this broker's accumulated uptime since it first saw the segment closed. The
+//! wall clock and record timestamps are not used, so a clock step or a client with a wrong clock
+//! deletes nothing. Ages are saved to disk at each check, for the next restart. A corrupt or
+//! missing age restarts at zero, so records are kept longer. Kafka instead compares the largest
+//! record timestamp with the wall clock, and therefore rejects future timestamps (KIP-937).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,24 +21,24 @@ use crate::log::Closed;
 use crate::place::Place;
 use crate::replica::{Common, Replica};
 
-/// Where the ages are noted.
+/// The file that stores the segment ages.
 const FILE: &str = "log/ages";
 const BEGUN: &str = "log/ages.begun";
 
-/// The logs of which something may have to go.
+/// The set of logs whose retention policy may delete segments.
 pub(crate) struct Retention {
     every: Duration,
-    /// None before the first.
+    /// The replicas to check. `None` until the first is registered and the retention task starts.
     watched: Mutex<Option<Vec<Weak<Replica>>>>,
 }
 
 impl Retention {
-    /// Nothing goes yet; later it is looked so often.
+    /// Creates an empty set. Logs that are added later are checked at the given interval.
     pub(crate) fn every(every: Duration) -> Retention {
         Retention { every, watched: Mutex::default() }
     }
 
-    /// Looks after that log from now on.
+    /// Registers a replica's log for retention checks. The first call starts the retention task.
     pub(crate) fn watch(common: &Arc<Common>, replica: &Weak<Replica>) {
         let mut watched = common.retention.watched.lock();
         let begins = watched.is_none();
@@ -77,11 +78,12 @@ async fn look(common: Arc<Common>) {
             let closed = next.older(&ages, passed, &replica.place, closed);
             let below = match common.rules.plants.deleted_too_early {
                 true => i64::MAX,
-                // A new leader may know more than it shows: nobody has read that yet.
+                // A new leader may hold records that are not yet visible, so no consumer has read
+                // them.
                 false => replica.see(|p| p.visible().map_or(-1, |end| end.min(p.watermark()))),
             };
             if let Some(start) = policy.begins(&closed, bytes, below) {
-                // What cannot be deleted now is found again.
+                // If deletion fails, the next check retries it.
                 let _ = replica.log.begin_at(start).await;
             }
         }
@@ -92,13 +94,14 @@ async fn look(common: Arc<Common>) {
     }
 }
 
-/// The ages of closed segments, by their salts: a topic that was deleted and comes back begins at the same
-/// offsets, and its segments are new.
+/// The ages of closed segments, keyed by partition and segment salt. Offsets would be ambiguous,
+/// because a deleted and recreated topic reuses them for new segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Ages(BTreeMap<Place, BTreeMap<u32, Duration>>);
 
 impl Ages {
-    /// Notes the closed segments of a log, which were so much younger `before`, and says how old they are.
+    /// Records and returns the ages of a log's closed segments. Each is its age in `before` plus
+    /// `elapsed`, or zero if the segment is new.
     fn older(
         &mut self,
         before: &Ages,
@@ -118,8 +121,8 @@ impl Ages {
         aged
     }
 
-    /// One line for each log: its topic, its partition, and salt and age in milliseconds of each segment;
-    /// before them a line with their checksum.
+    /// Encodes a checksum line and then one line per log: the topic, the partition, and each
+    /// segment's salt and age in milliseconds.
     fn encode(&self) -> String {
         let mut lines = String::new();
         for (place, ages) in &self.0 {
@@ -181,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_closed_ages_while_it_is_watched() {
+    fn closed_segments_age_between_checks() {
         let t = Place::new("t", 0);
         let u = Place::new("u.v_w-x", 1);
         let mut first = Ages::default();
@@ -195,15 +198,19 @@ mod tests {
         assert_eq!(Ages::decode(&second.encode()), Some(second.clone()));
         let anew = Closed { salt: 99, ..closed(0) };
         let aged = Ages::default().older(&second, SECOND, &t, vec![anew]);
-        assert_eq!(aged, [(anew, Duration::ZERO)], "of a topic that was deleted and came back");
+        assert_eq!(
+            aged,
+            [(anew, Duration::ZERO)],
+            "a recreated topic's segment starts at age zero"
+        );
         let mut third = Ages::default();
         let aged = third.older(&second, SECOND / 2, &t, vec![closed(10)]);
         assert_eq!(aged, [(closed(10), SECOND / 2)]);
-        assert_eq!(third.0.len(), 1, "what has gone is forgotten");
+        assert_eq!(third.0.len(), 1, "deleted segments are dropped");
     }
 
     #[test]
-    fn what_is_not_whole_says_nothing() {
+    fn truncated_or_corrupt_ages_file_is_ignored() {
         let mut ages = Ages::default();
         ages.older(&Ages::default(), SECOND, &Place::new("t", 3), vec![closed(0), closed(10)]);
         let text = ages.encode();

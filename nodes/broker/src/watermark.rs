@@ -1,13 +1,19 @@
-//! How the metadata learn of a partition's high watermark, in the ways that brokers go. `none`: they do not,
-//! and a leader that begins asks its in-sync replicas. `logged`: the consensus has it before the record is
-//! acknowledged; what waits meanwhile goes in one proposal. `direct`: this broker's memory has it, and a
-//! crash takes it away. `spawned`: memory at once, and for each batch a task that waits for one lock, on the
-//! thread of the request, holds it for what a proposal costs, and proposes; nothing bounds how many such
-//! tasks there are. `background`: memory at once, and a proposal now and then of all that moved.
+//! Propagates a partition's high watermark to the cluster metadata. `watermark_update` selects the
+//! strategy:
 //!
-//! Left out: that a runtime would let another thread take over tasks whose thread is blocked. Sources: the
-//! brokers of report `chronik_releases` before (`spawned`), after its fix (`direct`), and in a cluster
-//! (`background`).
+//! - `none`: the watermark is not propagated. A new leader queries its ISR.
+//! - `logged`: it is committed through consensus before the record is acknowledged. Updates that
+//!   queue up meanwhile share one proposal.
+//! - `direct`: it is stored only in this broker's memory and is lost in a crash.
+//! - `spawned`: it is stored in memory immediately, and one task per batch is spawned on the
+//!   request's thread. The task waits for a shared lock, holds it for the cost of a proposal, and
+//!   proposes. The number of tasks is unbounded.
+//! - `background`: it is stored in memory immediately, and all changed watermarks are proposed
+//!   periodically.
+//!
+//! Not modelled: a runtime that lets another thread steal tasks from a blocked thread. Sources: the
+//! brokers in the report `chronik_releases` before the fix (`spawned`), after it (`direct`), and in
+//! a cluster (`background`).
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -23,14 +29,16 @@ use crate::control::{AlterError, Control};
 use crate::event::BrokerEvent;
 use crate::place::Place;
 
-/// What a waiting task holds: its future, its place in the queue, its batch's place.
+/// The memory charged per pending task, for its future, its queue entry and its batch's partition
+/// id.
 const TASK_BYTES: u64 = 512;
 
-/// Whoever keeps the metadata.
+/// The metadata store that receives high watermark updates.
 pub(crate) trait Learns: Send + Sync + 'static {
-    /// This broker's memory has it at once; less than what is known changes nothing.
+    /// Stores the high watermark in this broker's memory immediately. A value below the current one
+    /// is ignored.
     fn remember(&self, place: &Place, end: i64);
-    /// Proposes all of it at once; done when the metadata have it.
+    /// Submits all of `ends` in one proposal. Completes when it is committed to the metadata.
     fn propose(&self, ends: Vec<(Place, i64)>) -> impl Future<Output = io::Result<()>> + Send;
 }
 
@@ -41,21 +49,23 @@ impl Learns for Control {
 
     async fn propose(&self, ends: Vec<(Place, i64)>) -> io::Result<()> {
         self.log_watermarks(&ends).await.map_err(|AlterError(code)| {
-            io::Error::other(format!("the metadata refuse high watermarks: code {code}"))
+            io::Error::other(format!(
+                "the metadata log rejected a high watermark update with error code {code}"
+            ))
         })
     }
 }
 
 type Answer = Result<(), io::ErrorKind>;
 
-/// What no proposal has taken along yet.
+/// High watermark updates that have not been proposed yet.
 #[derive(Default)]
 struct Pending {
     ends: BTreeMap<Place, i64>,
     waiters: Vec<oneshot::Sender<Answer>>,
 }
 
-/// Tasks that have not proposed yet.
+/// The count and memory reservation of unfinished proposal tasks in `spawned` mode.
 #[derive(Default)]
 struct Crowd {
     tasks: u64,
@@ -68,17 +78,18 @@ struct Inner<M> {
     metadata: M,
     pending: Mutex<Pending>,
     moved: Notify,
-    /// The one lock of those who propose.
+    /// The lock that all spawned proposal tasks contend for.
     proposing: tokio::sync::Mutex<()>,
     crowd: Mutex<Crowd>,
 }
 
-/// The high watermarks of a broker's partitions on their way to the metadata. Cheap to clone.
+/// Propagates the high watermarks of a broker's partitions to the metadata. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Watermarks<M>(Arc<Inner<M>>);
 
 impl<M: Learns> Watermarks<M> {
-    /// As configured; starts the task that proposes, where one does, on the thread `watermark`.
+    /// Applies the broker's settings. In `logged` and `background` modes, also starts the proposer
+    /// task on the `watermark` thread.
     pub(crate) fn start(host: &Host, own: &Own, metadata: M) -> Watermarks<M> {
         let how = own.watermark_update;
         let inner = Arc::new(Inner {
@@ -102,11 +113,11 @@ impl<M: Learns> Watermarks<M> {
         Watermarks(inner)
     }
 
-    /// The high watermark is `end` from now on; to be called by a task of `thread` before it acknowledges
-    /// what lies below.
+    /// Records that the high watermark is now `end`. A task on `thread` must call this before it
+    /// acknowledges records below `end`.
     ///
     /// # Errors
-    /// Where the metadata must have it first: that they could not be told.
+    /// In `logged` mode, if the update could not be committed to the metadata.
     pub(crate) async fn note(&self, thread: &Thread, place: &Place, end: i64) -> io::Result<()> {
         let inner = &self.0;
         if inner.how == How::None {
@@ -133,14 +144,14 @@ impl<M: Learns> Watermarks<M> {
 }
 
 impl<M: Learns> Inner<M> {
-    /// Records that the way has been gone, for as far as it holds anybody up.
+    /// Emits `WatermarkNoted` with the duration of the blocking part of the update.
     fn noted(&self, place: Place, end: i64, begun: Mono) {
         let took = self.host.now().since(begun);
         let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         self.host.emit(BrokerEvent::WatermarkNoted { place, end, ns });
     }
 
-    /// Waits until the proposal that takes it along has been agreed on.
+    /// Queues the update and waits until the proposal that includes it is committed.
     async fn logged(&self, place: &Place, end: i64) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
         {
@@ -155,7 +166,7 @@ impl<M: Learns> Inner<M> {
         }
     }
 
-    /// Proposes what is pending, one proposal after another.
+    /// Proposes pending updates, one proposal at a time.
     async fn follow(self: Arc<Self>) {
         loop {
             self.moved.notified().await;
@@ -175,7 +186,8 @@ impl<M: Learns> Inner<M> {
         raise(&mut self.pending.lock().ends, place, end);
     }
 
-    /// Proposes now and then what has moved; what could not be told is told the next time.
+    /// Proposes the changed watermarks once per `interval`. Failed updates are retried in the next
+    /// round.
     async fn now_and_then(self: Arc<Self>, every: Duration) {
         loop {
             self.host.clock().sleep(every).await;
@@ -186,7 +198,7 @@ impl<M: Learns> Inner<M> {
         }
     }
 
-    /// Starts a task that proposes and that nobody waits for.
+    /// Spawns a detached task that proposes the update.
     async fn spawn(self: Arc<Self>, thread: &Thread, place: Place, end: i64) {
         self.counted(1);
         let started = thread.clone();
@@ -200,7 +212,7 @@ impl<M: Learns> Inner<M> {
                 };
                 started.block(held).await;
                 self.noted(place.clone(), end, begun);
-                // Nobody is told if it fails.
+                // A failed proposal is ignored.
                 let _ = self.metadata.propose(vec![(place, end)]).await;
                 self.counted(-1);
             })
@@ -208,12 +220,13 @@ impl<M: Learns> Inner<M> {
         drop(thread.run(start, spawn).await);
     }
 
-    /// So many more tasks are there; what they hold is claimed.
+    /// Adjusts the number of proposal tasks by `delta` and updates their memory reservation.
     fn counted(&self, more: i64) {
         let mut crowd = self.crowd.lock();
         crowd.tasks = crowd.tasks.saturating_add_signed(more);
         let bytes = crowd.tasks * TASK_BYTES;
-        // What has no room is there all the same: nobody asked before it was started.
+        // The task runs even if the reservation fails, because memory is not checked before
+        // spawning.
         match &mut crowd.claim {
             Some(claim) => drop(claim.set(bytes)),
             none => *none = self.host.memory().claim("watermark tasks", bytes).ok(),

@@ -1,4 +1,5 @@
-//! What the metadata are told in each way, on a real host, with metadata that answer when they are let.
+//! Tests the updates that each `watermark_update` mode sends to the metadata. They run on a real
+//! host, against a mock store that responds only when the test allows it.
 #![allow(clippy::disallowed_methods)]
 
 use host::real::Machine;
@@ -13,7 +14,8 @@ struct Told {
     proposed: Vec<Vec<(Place, i64)>>,
 }
 
-/// Metadata that agree to as many proposals as there are permits, and refuse as many as `refusals` says.
+/// A mock metadata store. Each proposal waits for a permit, and the next `rejections` proposals
+/// fail.
 #[derive(Clone)]
 struct Book {
     told: Arc<Mutex<Told>>,
@@ -28,7 +30,7 @@ impl Learns for Book {
 
     async fn propose(&self, ends: Vec<(Place, i64)>) -> io::Result<()> {
         self.told.lock().proposed.push(ends);
-        self.permits.acquire().await.expect("open").forget();
+        self.permits.acquire().await.expect("the semaphore is open").forget();
         let mut refusals = self.refusals.lock();
         if *refusals > 0 {
             *refusals -= 1;
@@ -54,7 +56,7 @@ impl Bench {
         Bench { machine, book, marks }
     }
 
-    /// Notes it on a worker of its own; the receiver gets the outcome.
+    /// Updates the high watermark on the worker thread. The returned receiver yields the result.
     fn note(&self, place: &Place, end: i64) -> oneshot::Receiver<io::Result<()>> {
         let (tx, rx) = oneshot::channel();
         let marks = self.marks.clone();
@@ -74,7 +76,7 @@ impl Bench {
             }
             std::thread::sleep(Duration::from_millis(1));
         }
-        panic!("never: {what}");
+        panic!("timed out waiting for {what}");
     }
 
     fn proposals(&self) -> Vec<Vec<(Place, i64)>> {
@@ -87,14 +89,14 @@ fn place(partition: u32) -> Place {
 }
 
 #[test]
-fn none_tells_nobody() {
+fn none_mode_sends_no_update() {
     let bench = Bench::new(&[("watermark_update", "none")]);
     bench.note(&place(0), 5).blocking_recv().unwrap().unwrap();
     assert!(bench.proposals().is_empty() && bench.book.told.lock().remembered.is_empty());
 }
 
 #[test]
-fn direct_is_remembered_and_never_proposed() {
+fn direct_mode_updates_memory_and_never_proposes() {
     let bench = Bench::new(&[("watermark_update", "direct")]);
     bench.note(&place(0), 5).blocking_recv().unwrap().unwrap();
     assert_eq!(bench.book.told.lock().remembered, [(place(0), 5)]);
@@ -102,18 +104,18 @@ fn direct_is_remembered_and_never_proposed() {
 }
 
 #[test]
-fn logged_waits_and_takes_along_what_came_meanwhile() {
+fn logged_mode_waits_for_commit_and_batches_pending_updates() {
     let bench = Bench::new(&[("watermark_update", "logged")]);
     let mut first = bench.note(&place(0), 1);
     bench.until("the first proposal", |told| told.proposed.len() == 1);
     let rest: Vec<_> = (2..=9).map(|end| bench.note(&place(end as u32 % 2), end)).collect();
-    // The worker is one thread, so once a marker task has run, all of them are pending.
+    // The worker is a single thread, so all updates are pending once this marker task has run.
     let (tx, rx) = oneshot::channel::<()>();
     bench.machine.host().thread("worker").spawn("marker", async move {
         let _ = tx.send(());
     });
     rx.blocking_recv().unwrap();
-    assert!(first.try_recv().is_err(), "acknowledged before the metadata have it");
+    assert!(first.try_recv().is_err(), "acknowledged before the metadata commit");
     bench.book.permits.add_permits(2);
     first.blocking_recv().unwrap().unwrap();
     rest.into_iter().for_each(|rx| rx.blocking_recv().unwrap().unwrap());
@@ -122,7 +124,7 @@ fn logged_waits_and_takes_along_what_came_meanwhile() {
 }
 
 #[test]
-fn logged_tells_who_waited_that_it_failed() {
+fn logged_mode_returns_a_failed_proposal_to_the_caller() {
     let bench = Bench::new(&[("watermark_update", "logged")]);
     *bench.book.refusals.lock() = 1;
     bench.book.permits.add_permits(2);
@@ -132,21 +134,23 @@ fn logged_tells_who_waited_that_it_failed() {
 }
 
 #[test]
-fn spawned_waits_for_nothing_and_proposes_each_batch() {
+fn spawned_mode_proposes_each_batch_without_waiting() {
     let bench = Bench::new(&[("watermark_update", "spawned")]);
     for end in 1..=20 {
         bench.note(&place(0), end).blocking_recv().unwrap().unwrap();
     }
-    // None of the proposals has been agreed on, and each is a task that holds memory.
+    // No proposal is committed yet, and each has a task that holds memory.
     bench.until("all proposals", |told| told.proposed.len() == 20);
     assert_eq!(bench.machine.host().memory().used(), 20 * TASK_BYTES);
     assert_eq!(bench.book.told.lock().remembered.len(), 20);
     bench.book.permits.add_permits(20);
-    bench.until("the memory of tasks that ended", |_| bench.machine.host().memory().used() == 0);
+    bench.until("finished tasks to release their memory", |_| {
+        bench.machine.host().memory().used() == 0
+    });
 }
 
 #[test]
-fn background_proposes_the_last_now_and_then_and_again_if_refused() {
+fn background_mode_proposes_the_latest_value_and_retries() {
     let bench = Bench::new(&[("watermark_update", "background"), ("watermark_interval", "30ms")]);
     *bench.book.refusals.lock() = 1;
     for end in 1..=20 {
@@ -154,7 +158,7 @@ fn background_proposes_the_last_now_and_then_and_again_if_refused() {
     }
     bench.until("a proposal", |told| !told.proposed.is_empty());
     bench.book.permits.add_permits(10);
-    bench.until("another after the refusal", |told| told.proposed.len() >= 2);
+    bench.until("a retry after the rejection", |told| told.proposed.len() >= 2);
     let first = bench.proposals()[0].clone();
     let last = bench.proposals().pop().unwrap();
     assert!(first.len() == 1 && first[0].1 <= 20, "{first:?}");

@@ -1,15 +1,17 @@
-//! The codecs of record batches. Packing is what libraries do. What is unpacked comes out piece by piece, up
-//! to a cap; no more is in memory at once than the codec itself needs, and never more than the bytes at hand
-//! can make. Where a codec needs much, one batch of this process is unpacked at a time.
-//! Left out: levels, which are each library's usual one.
+//! Compression codecs for record batches. Libraries do the compression. Decompression is streamed
+//! in chunks, up to a size limit. It buffers only as much as the codec needs, and never more than
+//! the input can expand to. Batches that need a large buffer are decompressed one at a time per
+//! process.
+//!
+//! Not supported: compression levels. Each library's default is used.
 
 use std::borrow::Cow;
 
 use super::unpack::Sink;
 use super::{BatchError, gzip, lz4, snappy, zstd};
 
-/// Makes room for more bytes: twice as much as before, as vectors do, but never over the cap unless these
-/// bytes themselves are.
+/// Reserves space for `additional` bytes. Doubles the capacity as `Vec` does, but exceeds `cap`
+/// only if the bytes would not fit otherwise.
 fn grow(out: &mut Vec<u8>, more: usize, cap: usize) {
     let needed = out.len() + more;
     if needed > out.capacity() {
@@ -18,32 +20,32 @@ fn grow(out: &mut Vec<u8>, more: usize, cap: usize) {
     }
 }
 
-/// How records are compressed.
+/// The compression codec of a record batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Codec {
-    /// Not.
+    /// No compression.
     #[default]
     None,
-    /// RFC 1952.
+    /// Gzip (RFC 1952).
     Gzip,
-    /// Snappy's raw blocks, framed as xerial's Java library does.
+    /// Raw Snappy blocks in the framing of xerial's Java library.
     Snappy,
     /// LZ4's frame format.
     Lz4,
-    /// RFC 8878.
+    /// Zstandard (RFC 8878).
     Zstd,
 }
 
 impl Codec {
-    /// All of them.
+    /// All codecs.
     pub const ALL: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
-    /// By its usual name.
+    /// Looks up a codec by name, such as `"gzip"`.
     pub fn named(name: &str) -> Option<Codec> {
         Codec::ALL.into_iter().find(|codec| codec.name() == name)
     }
 
-    /// Its usual name.
+    /// The codec's conventional name, such as `"gzip"`.
     pub fn name(self) -> &'static str {
         match self {
             Codec::None => "none",
@@ -54,7 +56,7 @@ impl Codec {
         }
     }
 
-    /// The kind of work that compressing is, if it is any.
+    /// The kind of CPU work that is charged for compression, or `None` if there is no compression.
     pub fn work(self) -> Option<&'static str> {
         match self {
             Codec::None => None,
@@ -65,18 +67,18 @@ impl Codec {
         }
     }
 
-    /// What a batch's attributes say.
+    /// Extracts the codec from a batch's attributes.
     pub(super) fn of(attributes: i16) -> Result<Codec, BatchError> {
         let number = (attributes & 7) as usize;
         Codec::ALL.get(number).copied().ok_or(BatchError::UnsupportedCodec)
     }
 
-    /// Its bits in the attributes.
+    /// Returns the codec's bits in a batch's attributes.
     pub(super) fn bits(self) -> i16 {
         self as i16
     }
 
-    /// Compresses.
+    /// Compresses `bytes`.
     pub(crate) fn pack(self, bytes: &[u8]) -> Vec<u8> {
         match self {
             Codec::None => bytes.to_vec(),
@@ -87,8 +89,9 @@ impl Codec {
         }
     }
 
-    /// Brings out what these bytes make, piece by piece. More than `cap` bytes are an error. What cannot be
-    /// unpacked with `at_once` of them in memory waits for its turn.
+    /// Decompresses `bytes` and passes the output to `sink` in chunks. Fails if the output exceeds
+    /// `cap` bytes. Takes the large-buffer lock if more than `max_buffered` bytes must be in memory
+    /// together.
     pub(super) fn pieces(
         self,
         bytes: &[u8],
@@ -110,7 +113,7 @@ impl Codec {
         }
     }
 
-    /// Unpacks at most `cap` bytes; more are an error.
+    /// Decompresses `bytes`. Fails if the output exceeds `cap` bytes.
     pub(super) fn unpack(self, bytes: &[u8], cap: usize) -> Result<Cow<'_, [u8]>, BatchError> {
         if self == Codec::None && bytes.len() <= cap {
             return Ok(Cow::Borrowed(bytes));

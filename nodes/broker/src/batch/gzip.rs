@@ -1,6 +1,5 @@
-//! Gzip, by flate2. What comes out is read piece by piece, so a bomb costs no memory beyond a piece and the
-//! library's own window of 32 KiB.
-//! Left out: what follows the last member, which is refused.
+//! Gzip, using flate2. The output is read in chunks, so a decompression bomb needs only one chunk
+//! and the library's 32 KiB window. Trailing bytes after the last gzip member are rejected.
 
 use std::io::{Read, Write};
 
@@ -11,19 +10,22 @@ use flate2::write::GzEncoder;
 use super::BatchError;
 use super::unpack::Sink;
 
-/// What is unpacked at once.
+/// The number of bytes to decompress per read.
 const PIECE: usize = 4 << 10;
 
 pub(super) fn pack(bytes: &[u8]) -> Vec<u8> {
     let mut out = GzEncoder::new(Vec::with_capacity(bytes.len() / 2 + 64), Compression::default());
-    out.write_all(bytes).and_then(|()| out.finish()).expect("memory takes every byte")
+    out.write_all(bytes).and_then(|()| out.finish()).expect("writing to a Vec cannot fail")
 }
 
 pub(super) fn unpack(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
     let mut decoder = MultiGzDecoder::new(bytes);
     let mut piece = [0; PIECE];
     loop {
-        match decoder.read(&mut piece).map_err(|_| BatchError::Corrupt("a batch is no gzip"))? {
+        match decoder
+            .read(&mut piece)
+            .map_err(|_| BatchError::Corrupt("a batch has invalid gzip data"))?
+        {
             0 => return Ok(()),
             n => sink(&piece[..n])?,
         }

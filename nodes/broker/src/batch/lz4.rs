@@ -1,9 +1,10 @@
-//! LZ4's frame format, blocks by `lz4_flex`. Frames are taken apart here, because a library's decoder
-//! believes the header: it allocates the block size and the content size that a few bytes name. Here a block
-//! gets what its own bytes can make, 255 for one at most, and the window before it; nothing else is kept.
+//! The LZ4 frame format, using `lz4_flex` for the blocks. Frames are parsed here because library
+//! decoders trust the header and allocate the block size and content size that it declares. This
+//! decoder allocates only the preceding window and the most that a block can expand to (255 times
+//! its length).
 //!
-//! Left out: dictionaries and frames one after another, which Kafka's clients do not send, and the frame's
-//! checksums: the batch's own covers the same bytes.
+//! Not supported: dictionaries and concatenated frames, which Kafka clients do not send. Frame
+//! checksums are not verified, because the batch checksum covers the same bytes.
 
 use std::io::Write;
 
@@ -14,11 +15,11 @@ use super::BatchError;
 use super::unpack::Sink;
 
 const MAGIC: u32 = 0x184d_2204;
-/// How far back a block may refer.
+/// The maximum back-reference distance, in bytes.
 const WINDOW: usize = 64 << 10;
-/// Bytes that one byte of a block can make at most.
+/// The maximum number of output bytes per input byte of a block.
 const GROWTH: usize = 255;
-const BROKEN: BatchError = BatchError::Corrupt("a batch is no lz4 frame");
+const BROKEN: BatchError = BatchError::Corrupt("a batch has an invalid lz4 frame");
 
 const INDEPENDENT: u8 = 0x20;
 const BLOCK_SUMS: u8 = 0x10;
@@ -26,14 +27,14 @@ const CONTENT_SIZE: u8 = 0x08;
 const CONTENT_SUM: u8 = 0x04;
 const RESERVED: u8 = 0x02;
 const DICTIONARY: u8 = 0x01;
-/// The bit of a block's size that says that it is not compressed.
+/// The bit in a block's size field that marks the block as uncompressed.
 const PLAIN: u32 = 1 << 31;
 
 pub(super) fn pack(bytes: &[u8]) -> Vec<u8> {
     let info = FrameInfo::new().block_size(BlockSize::Max64KB);
     let mut out = FrameEncoder::with_frame_info(info, Vec::with_capacity(bytes.len() / 2 + 64));
-    out.write_all(bytes).expect("memory takes every byte");
-    out.finish().expect("memory takes every byte")
+    out.write_all(bytes).expect("writing to a Vec cannot fail");
+    out.finish().expect("writing to a Vec cannot fail")
 }
 
 pub(super) fn unpack(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
@@ -49,7 +50,7 @@ pub(super) fn unpack(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
         size @ 4..=7 => 1usize << (8 + 2 * size),
         _ => return Err(BROKEN),
     };
-    // What the content's size is said to be is not looked at; a byte of header checksum follows.
+    // Skip the declared content size, if present, and the one-byte header checksum.
     let skip = if flags & CONTENT_SIZE != 0 { 9 } else { 1 };
     rest = behind.get(skip..).ok_or(BROKEN)?;
     let mut out = Vec::new();
@@ -65,7 +66,7 @@ pub(super) fn unpack(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
         let (block, behind) = rest.split_at(length);
         rest = behind;
         let linked = flags & INDEPENDENT == 0;
-        // What the next block may refer to, if it refers to anything.
+        // Keep only the output that the next block may refer back to.
         let window = if linked { out.len().min(WINDOW) } else { 0 };
         out.drain(..out.len() - window);
         if size & PLAIN != 0 {
@@ -84,7 +85,7 @@ pub(super) fn unpack(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
     if rest.is_empty() { Ok(()) } else { Err(BROKEN) }
 }
 
-/// Appends what one block makes to its window.
+/// Decompresses one block and appends it to `out`, which holds the window.
 fn append(block: &[u8], block_max: usize, out: &mut Vec<u8>) -> Result<(), BatchError> {
     let window = out.len();
     out.resize(window + block_max.min(block.len().saturating_mul(GROWTH)), 0);

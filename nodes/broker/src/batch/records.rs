@@ -1,6 +1,7 @@
-//! The records of a batch: building them as a producer does, and reading them as a consumer does. What is
-//! read is found by the `walk` by which a broker checks it; what a compressed batch makes is bounded by its
-//! codec. Left out: writing headers of records; who reads skips them.
+//! Encodes the records of a batch for producers and decodes them for consumers. Decoding uses the
+//! same parser (`walk`) as the broker's validation. The codec limits the decompressed size.
+//!
+//! Not supported: writing record headers. They are skipped when reading.
 
 use std::ops::Range;
 
@@ -9,20 +10,20 @@ use bytes::{BufMut, Bytes};
 use super::walk::read;
 use super::{Batch, BatchError, Codec, HEADER, Limits, SUMMED};
 
-/// A record.
+/// A decoded Kafka record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// Its offset.
+    /// The record's offset in the partition.
     pub(crate) offset: i64,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub(crate) timestamp: i64,
-    /// Its key, if it has one.
+    /// The key, if any.
     pub(crate) key: Option<Bytes>,
-    /// Its value; none deletes the key where topics are compacted.
+    /// The value. `None` is a tombstone, which deletes the key in a compacted topic.
     pub(crate) value: Option<Bytes>,
 }
 
-/// Appends a number as records have it: seven bits a byte, and the sign in the lowest.
+/// Appends a zigzag varint: seven bits per byte, with the sign in the lowest bit.
 fn put(out: &mut Vec<u8>, value: i64) {
     let mut raw = zigzag(value);
     while raw >= 0x80 {
@@ -32,7 +33,7 @@ fn put(out: &mut Vec<u8>, value: i64) {
     out.push(raw as u8);
 }
 
-/// How many bytes that takes.
+/// Returns the encoded length of `value` as a zigzag varint.
 fn size(value: i64) -> usize {
     let bits = 64 - (zigzag(value) | 1).leading_zeros() as usize;
     bits.div_ceil(7)
@@ -42,10 +43,11 @@ fn zigzag(value: i64) -> u64 {
     (value << 1) as u64 ^ (value >> 63) as u64
 }
 
-/// Builds one batch. Records are written as they come, so a producer knows how long the batch is.
+/// Builds one batch. Records are encoded as they are added, so the producer always has the current
+/// length.
 pub(crate) struct Builder {
     codec: Codec,
-    /// Header and records; the header is written at the end.
+    /// The header and the records. `finish` fills in the header.
     out: Vec<u8>,
     count: i32,
     base_timestamp: i64,
@@ -53,28 +55,29 @@ pub(crate) struct Builder {
 }
 
 impl Builder {
-    /// An empty batch with room for so many bytes.
+    /// Creates an empty batch with space for `capacity` bytes of records.
     pub(crate) fn new(codec: Codec, room: usize) -> Builder {
         let mut out = Vec::with_capacity(HEADER + room);
         out.resize(HEADER, 0);
         Builder { codec, out, count: 0, base_timestamp: 0, max_timestamp: i64::MIN }
     }
 
-    /// Its length as it would be without compression, header included.
+    /// The uncompressed length in bytes, including the header.
     pub(crate) fn len(&self) -> usize {
         self.out.len()
     }
 
-    /// How much longer a record makes it at most.
+    /// Returns an upper bound on the encoded size of a record with the given key and value lengths.
     pub(crate) fn cost(key: usize, value: usize) -> usize {
-        // Length, attributes, deltas of time and offset, two lengths, no headers.
+        // Length, attributes, timestamp and offset deltas, key and value with their lengths, header
+        // count.
         5 + 1 + 10 + 5 + 5 + key + 5 + value + 1
     }
 
-    /// Adds a record whose value is these parts one after another.
+    /// Adds a record whose value is the concatenation of the slices in `value`.
     ///
     /// # Panics
-    /// If key or value have 2 GiB.
+    /// If the key or value is 2 GiB or larger.
     pub(crate) fn push(&mut self, timestamp: i64, key: Option<&[u8]>, value: Option<&[&[u8]]>) {
         if self.count == 0 {
             self.base_timestamp = timestamp;
@@ -82,7 +85,9 @@ impl Builder {
         self.max_timestamp = self.max_timestamp.max(timestamp);
         let delta = timestamp.wrapping_sub(self.base_timestamp);
         let length_of = |bytes: Option<usize>| -> i64 {
-            bytes.map_or(-1, |n| i64::from(i32::try_from(n).expect("a record below 2 GiB")))
+            bytes.map_or(-1, |n| {
+                i64::from(i32::try_from(n).expect("a key or value must be smaller than 2 GiB"))
+            })
         };
         let key_length = length_of(key.map(<[u8]>::len));
         let value_length = length_of(value.map(|parts| parts.iter().map(|p| p.len()).sum()));
@@ -109,8 +114,8 @@ impl Builder {
         self.count += 1;
     }
 
-    /// The batch as it goes over the wire. `producer` is an idempotent producer's id, epoch and the number
-    /// of the first record.
+    /// Returns the batch in wire format. `producer` holds an idempotent producer's id, its epoch
+    /// and the first record's sequence number.
     pub(crate) fn finish(self, producer: Option<(i64, i16, i32)>) -> Bytes {
         let mut out = match self.codec {
             Codec::None => self.out,
@@ -142,14 +147,14 @@ impl Builder {
     }
 }
 
-/// A batch with the right checksum.
+/// Computes the checksum of an encoded batch and writes it into the header.
 pub(crate) fn summed(mut batch: Vec<u8>) -> Bytes {
     let sum = crc32c::crc32c(&batch[SUMMED..]);
     batch[SUMMED - 4..SUMMED].copy_from_slice(&sum.to_be_bytes());
     batch.into()
 }
 
-/// One batch of these records.
+/// Encodes `records` as one batch.
 #[cfg(test)]
 pub(crate) fn encode(records: &[Record], codec: Codec, producer: Option<(i64, i16, i32)>) -> Bytes {
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
@@ -162,7 +167,7 @@ pub(crate) fn encode(records: &[Record], codec: Codec, producer: Option<(i64, i1
     batch.finish(producer)
 }
 
-/// The records of a batch, decompressed, for who reads them. They share its memory.
+/// Decompresses and parses the records of a batch. Keys and values are slices of a shared buffer.
 pub(crate) fn decode(batch: &Batch, limits: &Limits) -> Result<Vec<Record>, BatchError> {
     let header = batch.header();
     let payload = batch.payload();

@@ -1,7 +1,8 @@
-//! Snappy in the two ways in which clients send it: one raw block (librdkafka), or xerial's frames of raw
-//! blocks behind the magic `\x82SNAPPY\0` (Java, kafka-python), which is what `pack` writes. A block says
-//! its length itself; it is believed as far as so many bytes can make so much.
-//! Left out: Google's own framing, which no client of Kafka uses.
+//! Snappy in the two formats that clients send: one raw block (librdkafka), or xerial framing, in
+//! which raw blocks follow the magic `\x82SNAPPY\0` (Java, kafka-python). `compress` writes xerial
+//! framing. A block's declared length is trusted only up to the most that its bytes can expand to.
+//!
+//! Not supported: Google's framing format, which no Kafka client uses.
 
 use snap::raw::{Decoder, Encoder, decompress_len};
 
@@ -9,13 +10,13 @@ use super::BatchError;
 use super::unpack::{Sink, great};
 
 const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
-/// Magic, version and the oldest version that can read it.
+/// The length of the xerial header: magic, version and minimum compatible version.
 const HEAD: usize = 16;
-/// What xerial's library packs at once.
+/// The uncompressed block size that xerial's library uses.
 const BLOCK: usize = 32 << 10;
-/// A copy of three bytes makes 64 at most.
+/// The maximum expansion ratio. A three-byte copy element yields at most 64 bytes.
 const GROWTH: usize = 22;
-const BROKEN: BatchError = BatchError::Corrupt("a batch is no snappy");
+const BROKEN: BatchError = BatchError::Corrupt("a batch has invalid snappy data");
 
 pub(super) fn pack(bytes: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEAD + bytes.len() / 2 + 64);
@@ -23,14 +24,16 @@ pub(super) fn pack(bytes: &[u8]) -> Vec<u8> {
     out.extend_from_slice(&1i32.to_be_bytes());
     out.extend_from_slice(&1i32.to_be_bytes());
     for block in bytes.chunks(BLOCK) {
-        let packed = Encoder::new().compress_vec(block).expect("a block is of a legal length");
+        let packed =
+            Encoder::new().compress_vec(block).expect("the block is within snappy's size limit");
         out.extend_from_slice(&(packed.len() as i32).to_be_bytes());
         out.extend_from_slice(&packed);
     }
     out
 }
 
-/// What a block makes has to be in memory together: `cap` bytes at most, and more than `at_once` in turn.
+/// Decompresses `bytes` into `sink`. A block's whole output must be in memory together. It may be
+/// at most `cap` bytes, and needs the large-buffer lock above `max_buffered` bytes.
 pub(super) fn unpack(
     bytes: &[u8],
     cap: usize,
@@ -56,7 +59,7 @@ pub(super) fn unpack(
     Ok(())
 }
 
-/// Brings out what one raw block makes, by way of `out`.
+/// Decompresses one raw block into `sink`, using `out` as a scratch buffer.
 fn block(
     packed: &[u8],
     (cap, at_once): (usize, usize),

@@ -1,6 +1,7 @@
-//! Batches, built and taken apart; those of another party, and those of somebody who means harm.
-//! Each way to do harm names the error that it is to meet, so that a refusal for another reason is found out.
-//! The allocations are bounded by what the code asks for; a counting allocator would need unsafe code.
+//! Tests for encoding and decoding batches, including batches from other implementations and
+//! malicious ones. Each invalid input names its expected error, so that a rejection for the wrong
+//! reason fails the test. Allocation limits are checked through buffer capacities, because a
+//! counting allocator would need unsafe code.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -31,7 +32,7 @@ fn one(bytes: Bytes) -> Result<Batch, BatchError> {
 
 proptest! {
     #[test]
-    fn what_is_encoded_is_decoded(
+    fn encoded_records_round_trip(
         records in prop::collection::vec(record(), 1..30),
         codec in codec(),
         producer in prop::option::of((0i64..9, 0i16..9, 0i32..9)),
@@ -46,7 +47,8 @@ proptest! {
         let latest = records.iter().map(|r| r.timestamp).max().unwrap();
         prop_assert_eq!(batch.header().max_timestamp, latest);
 
-        // Over the wire once more, as a broker sends it, in two slices; then cut anywhere.
+        // Parse the batch again as a broker sends it, in two slices, and then split at an arbitrary
+        // byte.
         let rope = batch.chunks();
         prop_assert_eq!(rope.len(), batch.len());
         let shared = batches(rope.clone(), Trust::Peer, &LIMITS).unwrap();
@@ -69,7 +71,7 @@ proptest! {
 }
 
 #[test]
-fn several_batches_are_a_peers_and_the_last_may_be_cut_off() {
+fn only_peers_may_send_several_batches_or_a_truncated_last_one() {
     let record = Record { value: Some(Bytes::from_static(b"v")), ..Record::default() };
     let first = encode(std::slice::from_ref(&record), Codec::None, None);
     let second = encode(&[record.clone(), record], Codec::Gzip, None);
@@ -91,7 +93,7 @@ fn several_batches_are_a_peers_and_the_last_may_be_cut_off() {
 }
 
 #[test]
-fn what_a_batch_may_not_be_has_its_own_code() {
+fn invalid_batches_get_the_matching_error_code() {
     let good = encode(&[Record::default(), Record::default()], Codec::None, Some((9, 0, 4)));
     let with = |at: usize, bytes: &[u8]| {
         let mut out = good.to_vec();
@@ -108,14 +110,14 @@ fn what_a_batch_may_not_be_has_its_own_code() {
         ("codec 5", 21, &[0, 5], 76),
         ("transactional", 21, &[0, 0x10], 48),
         ("control", 21, &[0, 0x20], 87),
-        ("a broker's time stamps", 21, &[0, 8], 32),
-        ("offsets that end before they begin", 23, &[0xff; 4], 2),
+        ("LogAppendTime timestamps", 21, &[0, 8], 32),
+        ("negative last offset delta", 23, &[0xff; 4], 2),
         ("more offsets than records", 23, &[0, 0, 0, 2], 87),
         ("no records", 57, &[0; 4], 87),
         ("negative count", 57, &[0xff; 4], 2),
         ("negative offset", 0, &[0xff; 8], 2),
-        ("offsets beyond the last", 0, &[0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xfe], 2),
-        ("an idempotent producer without number", 53, &[0xff; 4], 87),
+        ("offset overflow", 0, &[0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xfe], 2),
+        ("idempotent producer without a sequence number", 53, &[0xff; 4], 87),
         ("an idempotent producer without epoch", 51, &[0xff; 2], 87),
     ];
     for (what, at, bytes, code) in cases {
@@ -127,7 +129,7 @@ fn what_a_batch_may_not_be_has_its_own_code() {
 }
 
 #[test]
-fn a_codec_gives_what_it_was_given_and_no_more_than_it_may() {
+fn codecs_round_trip_and_enforce_the_size_limit() {
     let texts = [vec![], vec![7], b"abcabcabc".repeat(30_000), (0..=255).collect::<Vec<u8>>()];
     for codec in Codec::ALL {
         for text in &texts {
@@ -143,7 +145,8 @@ fn a_codec_gives_what_it_was_given_and_no_more_than_it_may() {
             }
             if codec != Codec::None {
                 for cut in 0..packed.len().min(200) {
-                    // Snappy's frames have no end mark: cut between blocks, less comes out.
+                    // Snappy framing has no end marker, so truncation between blocks yields a
+                    // prefix.
                     if let Ok(out) = codec.unpack(&packed[..cut], 1 << 20) {
                         assert!(
                             codec == Codec::Snappy && text.starts_with(&out),
@@ -156,7 +159,7 @@ fn a_codec_gives_what_it_was_given_and_no_more_than_it_may() {
     }
 }
 
-/// Many records, each the same, packed by who knows how.
+/// Builds a batch of `count` identical records, compressed with `compress`.
 fn repeated(count: i32, value: usize, pack: impl Fn(&[u8]) -> Vec<u8>, codec: Codec) -> Bytes {
     let mut batch = Builder::new(Codec::None, 0);
     (0..count).for_each(|_| batch.push(0, None, Some(&[&vec![b'v'; value]])));
@@ -170,7 +173,7 @@ fn repeated(count: i32, value: usize, pack: impl Fn(&[u8]) -> Vec<u8>, codec: Co
 }
 
 #[test]
-fn a_batch_counts_as_it_is_sent_and_its_records_up_to_a_bound() {
+fn wire_size_and_decompressed_size_have_separate_limits() {
     let limits = Limits { batch: 64 << 10, unpacked: 4 << 20, at_once: 1 << 20, request: 1 << 20 };
     let told = |bytes: Bytes| {
         let told = batches(bytes, Trust::Producer, &limits);
@@ -178,7 +181,7 @@ fn a_batch_counts_as_it_is_sent_and_its_records_up_to_a_bound() {
     };
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let of = |count| repeated(count, 500, |bytes| codec.pack(bytes), codec);
-        // Snappy makes no more than 22 bytes of one.
+        // Snappy expands one byte to at most 22.
         let many = if codec == Codec::Snappy { 2000 } else { 6000 };
         assert_eq!(told(of(many)), Ok(many), "{codec:?}");
         assert_eq!(told(of(9000)), Err(10), "{codec:?}");
@@ -189,7 +192,7 @@ fn a_batch_counts_as_it_is_sent_and_its_records_up_to_a_bound() {
 }
 
 #[test]
-fn zstd_windows_are_read_up_to_those_of_its_highest_levels() {
+fn zstd_windows_up_to_128_mib_are_accepted() {
     use std::io::Write;
     let limits = Limits { at_once: 1 << 20, unpacked: 4 << 20, ..LIMITS };
     let with = |log: u32, count: i32| {
@@ -200,20 +203,20 @@ fn zstd_windows_are_read_up_to_those_of_its_highest_levels() {
             out.finish().unwrap()
         };
         let bytes = repeated(count, 1000, pack, Codec::Zstd);
-        // The window that the frame names, whatever is in it.
+        // The frame declares this window size regardless of its content.
         assert_eq!(u32::from(bytes[HEADER + 5] >> 3) + 10, log);
         batches(bytes, Trust::Producer, &limits).map(|_| ()).map_err(BatchError::code)
     };
     assert_eq!(with(27, 900), Ok(()));
     assert_eq!(with(28, 900), Err(2));
-    // Longer than what is in memory at once, and so is the second one's window.
+    // The output exceeds the buffer limit. In the second case the window does too.
     assert_eq!(with(19, 3000), Ok(()));
     assert_eq!(with(27, 3000), Ok(()));
     assert_eq!(with(27, 5000), Err(10));
 }
 
 #[test]
-fn what_needs_much_memory_at_once_has_its_turn() {
+fn large_buffers_take_the_global_lock() {
     use std::sync::TryLockError;
     let text = vec![b'x'; 3 << 20];
     let zstd = ::zstd::stream::encode_all(&text[..], 22).unwrap();
@@ -233,7 +236,7 @@ fn what_needs_much_memory_at_once_has_its_turn() {
 }
 
 #[test]
-fn snappy_comes_raw_and_framed() {
+fn snappy_accepts_raw_and_framed_input() {
     let text = b"one two three one two three".repeat(100);
     let raw = snap::raw::Encoder::new().compress_vec(&text).unwrap();
     assert_eq!(Codec::Snappy.unpack(&raw, 1 << 20).unwrap(), &text[..]);
@@ -243,7 +246,7 @@ fn snappy_comes_raw_and_framed() {
 }
 
 #[test]
-fn lz4_frames_of_other_writers_are_read() {
+fn lz4_frames_from_other_encoders_are_accepted() {
     use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
     use std::io::Write;
     let text = b"some text that repeats itself, ".repeat(9000);
@@ -266,7 +269,7 @@ fn lz4_frames_of_other_writers_are_read() {
 }
 
 #[test]
-fn what_a_frame_names_is_not_allocated() {
+fn size_declared_by_a_frame_is_not_allocated() {
     // An lz4 header of 4 MiB blocks, a content size of 1 GiB, and one block of two bytes.
     let mut lz4 = vec![0x04, 0x22, 0x4d, 0x18, 0x68, 0x70];
     lz4.extend_from_slice(&(1u64 << 30).to_le_bytes());
@@ -274,11 +277,11 @@ fn what_a_frame_names_is_not_allocated() {
     let out = Codec::Lz4.unpack(&lz4, 1 << 20).unwrap().into_owned();
     assert_eq!(out, b"x");
     assert!(out.capacity() <= 2 * 255);
-    // A zstd frame that says 1 GiB, with one raw block of a byte.
+    // A zstd frame that declares 1 GiB and has one raw block of one byte.
     let zstd = b"\x28\xb5\x2f\xfd\xa0\x00\x00\x00\x40\x09\x00\x00x";
     assert_eq!(Codec::Zstd.unpack(zstd, 1 << 20).err(), Some(BatchError::TooLarge));
     assert!(matches!(Codec::Zstd.unpack(zstd, 2 << 30), Err(BatchError::Corrupt(_))));
-    // Blocks that make 128 KiB of four bytes each, until the cap.
+    // RLE blocks that each expand from four bytes to 128 KiB, up to the limit.
     let mut rle = b"\x28\xb5\x2f\xfd\x00\x38".to_vec();
     for _ in 0..9 {
         rle.extend_from_slice(&[0x02, 0x00, 0x10, b'y']);
@@ -290,7 +293,7 @@ fn what_a_frame_names_is_not_allocated() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_more_than_the_cap(
+    fn arbitrary_input_never_decompresses_beyond_the_limit(
         codec in codec(),
         head in prop::sample::select(vec![
             &b""[..], b"\x04\x22\x4d\x18\x60\x40\x82",

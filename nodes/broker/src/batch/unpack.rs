@@ -1,17 +1,18 @@
-//! What the decompressors share.
+//! Definitions shared by the decompressors.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::BatchError;
 
-/// Takes what comes out of a codec; an error ends it.
+/// Receives chunks of decompressed output. Returning an error aborts decompression.
 pub(super) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), BatchError>;
 
-/// Held by who unpacks what needs much memory at once. It guards that memory and has nothing in it, so it
-/// tells nobody anything; a thread that waits for it would else be as busy with its own batch.
+/// Allows only one decompression with a large buffer at a time, to bound memory use. The lock holds
+/// no data, so it passes no information between threads. A thread that blocks on it would otherwise
+/// be just as busy with its own batch.
 pub(super) static GREAT: Mutex<()> = Mutex::new(());
 
-/// The turn of a batch that needs much memory at once, until it is dropped.
+/// Acquires the lock that permits a large decompression buffer.
 pub(super) fn great() -> MutexGuard<'static, ()> {
     GREAT.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,16 +1,16 @@
-//! What a broker makes sure of in a batch's records: that there are as many as its header says, at
-//! consecutive offsets, each as long as it says, and nothing behind them. They are read as their codec
-//! brings them out, piece by piece, and none is kept: however much a batch unpacks to, this takes no memory.
-//! Numbers have at most five bytes for 32 bits, ten for 64; what does not fit is an error, not a wrapped
-//! number.
+//! A streaming parser that validates the records of a batch. The record count must match the
+//! header, offsets must be consecutive, each record must have its declared length, and no bytes may
+//! follow the last record. Records are parsed chunk by chunk as they are decompressed and are not
+//! stored, so memory use is constant. A varint has at most five bytes for 32 bits and ten for 64.
+//! Overflow is an error and does not wrap.
 //!
-//! Left out: what keys, values and headers mean.
+//! Keys, values and headers are not interpreted.
 
 use std::ops::Range;
 
 use super::{Batch, BatchError, Limits};
 
-/// What is to come next.
+/// The record field that the parser expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     Length,
@@ -23,45 +23,47 @@ enum Next {
     HeaderValue,
 }
 
-/// A record that was found.
+/// The offset, timestamp and field positions of a parsed record.
 #[derive(Default)]
 pub(super) struct Found {
-    /// Its number in the batch, from 0 on.
+    /// The record's zero-based index in the batch.
     at: i32,
-    /// Its offset and its time, counted from the batch's.
+    /// The record's offset and timestamp, relative to the batch's base values.
     pub(super) offset: i64,
     pub(super) time: i64,
-    /// Where key and value lie among the bytes of all records, if it has them.
+    /// The byte ranges of the key and value in the decompressed payload, or `None` if null.
     pub(super) key: Option<Range<usize>>,
     pub(super) value: Option<Range<usize>>,
 }
 
-/// Where a walk is.
+/// The state of the streaming record parser.
 struct Walk<F> {
     count: i32,
-    /// Whether offsets may be missing, as where a topic was compacted.
+    /// Whether offsets may have gaps, as in a compacted topic.
     gaps: bool,
-    /// The record under way, or the next one.
+    /// The record being parsed, or the next one.
     record: Found,
-    /// Bytes so far.
+    /// The number of bytes consumed so far.
     passed: usize,
     next: Next,
-    /// What is left of the record behind what is to be left out.
+    /// The bytes that remain in the current record, not counting `skip`.
     left: usize,
-    /// Bytes to leave out before what is next.
+    /// The bytes to skip before the next field.
     skip: usize,
-    /// The number under way: its bits so far, and how many.
+    /// The varint being parsed: its value so far and the number of bits read.
     number: (u64, u32),
     headers: i64,
-    /// Told of each record.
+    /// Called for each parsed record.
     each: F,
 }
 
-const BROKEN: BatchError = BatchError::InvalidRecord("a record is broken");
-const MORE: BatchError = BatchError::InvalidRecord("a batch has more records than it says");
-const FEWER: BatchError = BatchError::InvalidRecord("a batch has fewer records than it says");
+const BROKEN: BatchError = BatchError::InvalidRecord("a record is malformed");
+const MORE: BatchError =
+    BatchError::InvalidRecord("a batch has more records than its header declares");
+const FEWER: BatchError =
+    BatchError::InvalidRecord("a batch has fewer records than its header declares");
 
-/// Goes through the records of a batch.
+/// Decompresses and validates the records of a batch, calling `on_record` for each.
 pub(super) fn walk(
     batch: &Batch,
     limits: &Limits,
@@ -75,15 +77,16 @@ pub(super) fn walk(
     walk.end()
 }
 
-/// Reads so many records that are unpacked.
+/// Parses `count` uncompressed records. Gaps in their offsets are allowed.
 pub(super) fn read(bytes: &[u8], count: i32, each: impl FnMut(&Found)) -> Result<(), BatchError> {
     let mut walk = Walk { gaps: true, ..Walk::new(count, each) };
     walk.take(bytes)?;
     walk.end()
 }
 
-/// Time and offset of the first record that is not before that time, in ms since 1970. Where the records
-/// cannot be read or keep no such promise, the header has the word.
+/// Returns the timestamp and offset of the first record at or after `ms` (since the Unix epoch).
+/// Falls back to the header's maximum timestamp and base offset if the records are unreadable or
+/// none matches.
 pub(crate) fn first_since(batch: &Batch, limits: &Limits, ms: i64) -> (i64, i64) {
     let header = batch.header();
     let mut found = None;
@@ -97,7 +100,7 @@ pub(crate) fn first_since(batch: &Batch, limits: &Limits, ms: i64) -> (i64, i64)
     found.unwrap_or((header.max_timestamp, header.base_offset))
 }
 
-/// Takes a number of at most four bytes; `None` if it is longer, or not all there.
+/// Reads a varint of at most four bytes. Returns `None` if it is longer or incomplete.
 fn short(bytes: &[u8], at: &mut usize) -> Option<i64> {
     let mut raw = 0;
     let mut shift = 0;
@@ -125,13 +128,13 @@ impl<F: FnMut(&Found)> Walk<F> {
         Walk { count, gaps, record, passed, next, left, skip, number, headers, each }
     }
 
-    /// Whether all records came.
+    /// Checks that the input ended after the declared number of records.
     fn end(&self) -> Result<(), BatchError> {
         let between = self.next == Next::Length && self.number.1 == 0;
         if between && self.record.at == self.count { Ok(()) } else { Err(FEWER) }
     }
 
-    /// Goes on with what comes next of the records.
+    /// Parses the next chunk of record data.
     fn take(&mut self, piece: &[u8]) -> Result<(), BatchError> {
         let mut rest = piece;
         while !rest.is_empty() {
@@ -157,7 +160,8 @@ impl<F: FnMut(&Found)> Walk<F> {
             }
             let (bits, shift) = self.number;
             let more = u64::from(byte & 0x7f);
-            // Five bytes for 32 bits, ten for 64; the last has no room for more.
+            // A varint has at most five bytes for 32 bits and ten for 64. The last byte must not
+            // overflow.
             let (last, room) = if self.next == Next::Time { (63, 1) } else { (28, 15) };
             if shift > last || (shift == last && more > room) {
                 return Err(BROKEN);
@@ -172,15 +176,15 @@ impl<F: FnMut(&Found)> Walk<F> {
         Ok(())
     }
 
-    /// Goes through the record that begins here if all of it is here and it is as nearly all are: numbers are
-    /// short, and there are no headers. Says how long it was; what it leaves alone is read number by number.
+    /// Fast path for a complete record with short varints and no headers, which is the usual case.
+    /// Returns the record's length, or `None` if it must be parsed field by field.
     fn whole(&mut self, bytes: &[u8]) -> Option<usize> {
         let mut at = 0;
         let length = usize::try_from(short(bytes, &mut at)?).ok()?;
         let begin = self.passed;
         let end = at + length;
         let bytes = bytes.get(..end)?;
-        // Attributes: nobody has given them a meaning yet.
+        // Skip the attributes byte, which Kafka does not use yet.
         at += 1;
         let time = short(bytes, &mut at)?;
         let offset = short(bytes, &mut at)?;
@@ -205,13 +209,13 @@ impl<F: FnMut(&Found)> Walk<F> {
         Some(end)
     }
 
-    /// A number is whole.
+    /// Handles a complete varint as the value of the expected field.
     fn number(&mut self, number: i64) -> Result<(), BatchError> {
         self.next = match self.next {
             Next::Length if self.record.at == self.count => return Err(MORE),
             Next::Length => {
                 self.left = usize::try_from(number).map_err(|_| BROKEN)?;
-                // Attributes: nobody has given them a meaning yet.
+                // Skip the attributes byte, which Kafka does not use yet.
                 self.leave_out(1)?;
                 Next::Time
             }
@@ -236,7 +240,7 @@ impl<F: FnMut(&Found)> Walk<F> {
             }
             Next::Headers => {
                 self.headers = number;
-                // A header takes two bytes at least.
+                // A record header takes at least two bytes.
                 if number < 0 || number as usize > self.left / 2 {
                     return Err(BROKEN);
                 }
@@ -256,7 +260,7 @@ impl<F: FnMut(&Found)> Walk<F> {
         Ok(())
     }
 
-    /// So many bytes follow, and where; -1 says that there is nothing at all.
+    /// Skips a field of `length` bytes and returns its range. A length of -1 means null.
     fn field(&mut self, length: i64) -> Result<Option<Range<usize>>, BatchError> {
         if length == -1 {
             return Ok(None);
@@ -272,7 +276,7 @@ impl<F: FnMut(&Found)> Walk<F> {
         Ok(())
     }
 
-    /// A record is over with its last header.
+    /// Finishes the current record if its last header has been consumed.
     fn end_if_over(&mut self) -> Result<(), BatchError> {
         if self.next != Next::HeaderKey || self.headers > 0 || self.skip > 0 {
             return Ok(());
@@ -293,7 +297,7 @@ mod tests {
     use super::super::{Codec, Record, encode};
     use super::*;
 
-    /// What a walk comes to whose codec brings out these pieces.
+    /// Parses records from `chunks` and returns the index and timestamp delta of each.
     fn walked(count: i32, pieces: &[&[u8]]) -> Result<Vec<(i32, i64)>, BatchError> {
         let mut told = Vec::new();
         let each = |record: &Found| told.push((record.at, record.time));
@@ -305,7 +309,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_walk_finds_every_record_however_its_pieces_are_cut(
+        fn result_is_independent_of_chunk_boundaries(
             records in prop::collection::vec((0i64..1 << 40, 0usize..300), 1..8),
             cut in any::<prop::sample::Index>(),
             change in any::<(prop::sample::Index, u8)>(),
@@ -335,8 +339,8 @@ mod tests {
         }
     }
     #[test]
-    fn numbers_that_do_not_end_or_do_not_fit_are_refused() {
-        // A record without key, value and headers.
+    fn overlong_and_overflowing_varints_are_rejected() {
+        // A record with no key, value or headers.
         let with = |time: &[u8], offset: &[u8]| {
             let record = [&[0][..], time, offset, &[1, 1, 0]].concat();
             walked(1, &[&[2 * record.len() as u8], &record])

@@ -1,11 +1,14 @@
-//! Zstandard, by its own library in C. Frame and block headers are read here first: they bound what can
-//! come out. Where that fits into memory at once, it is unpacked at once into a buffer of that size, the
-//! window included, and the library allocates nothing that a frame names. Else it comes out piece by piece,
-//! and the library keeps the window; one that does not fit instead waits for its turn.
+//! Zstandard, using the reference C library. Frame and block headers are parsed here first to bound
+//! the output size. Output that fits within the buffer limit is decompressed in one call. The
+//! output buffer then also serves as the window, so the library allocates no size that a frame
+//! declares. Larger output is streamed, and the library holds the window. A window above the buffer
+//! limit requires the large-buffer lock.
 //!
-//! A window may have 128 MiB, as levels 20 to 22 name it however little there is; that is what the library's
-//! own readers allow unless they are told otherwise, so consumers can read what is taken here.
-//! Left out: dictionaries, skippable frames.
+//! Windows of up to 128 MiB are accepted, because levels 20 to 22 declare such windows even for
+//! small inputs. This is also the default limit of the library's decoders, so consumers can read
+//! every accepted batch.
+//!
+//! Not supported: dictionaries, skippable frames.
 
 use std::io::Read;
 
@@ -16,14 +19,14 @@ use super::unpack::{Sink, great};
 
 const MAGIC: u32 = 0xfd2f_b528;
 const WINDOW_LOG_MAX: u8 = 27;
-/// What a block makes at most.
+/// The maximum decompressed size of a block.
 const BLOCK_MAX: usize = 128 << 10;
 /// The library's own default level.
 const LEVEL: i32 = 3;
-const BROKEN: BatchError = BatchError::Corrupt("a batch is no zstd frame");
+const BROKEN: BatchError = BatchError::Corrupt("a batch has an invalid zstd frame");
 
 pub(super) fn pack(bytes: &[u8]) -> Vec<u8> {
-    ::zstd::bulk::compress(bytes, LEVEL).expect("the buffer is as long as the result may be")
+    ::zstd::bulk::compress(bytes, LEVEL).expect("the buffer fits the worst-case compressed size")
 }
 
 pub(super) fn unpack(
@@ -52,7 +55,8 @@ pub(super) fn unpack(
     }
 }
 
-/// What frames make: so much surely if they are no lie, and so much at most; and the largest window.
+/// Sizes from the frame and block headers: the declared output size, an upper bound on the output
+/// size, and the largest window.
 #[derive(Default)]
 struct Bound {
     sure: usize,
@@ -80,7 +84,8 @@ fn bound(bytes: &[u8]) -> Result<Bound, BatchError> {
     }
 }
 
-/// The window and the content size that the frame names, and whether a checksum follows its blocks.
+/// Parses a frame header. Returns the window size, the declared content size, and whether a
+/// checksum follows the blocks.
 fn frame_header(rest: &mut &[u8]) -> Result<(usize, Option<usize>, bool), BatchError> {
     if u32::from_le_bytes(take(rest)?) != MAGIC {
         return Err(BROKEN);
@@ -109,12 +114,12 @@ fn frame_header(rest: &mut &[u8]) -> Result<(usize, Option<usize>, bool), BatchE
         _ => Some(u64::from_le_bytes(take(rest)?)),
     };
     let named = named.map(|size| usize::try_from(size).unwrap_or(usize::MAX));
-    // Without a window of its own, a frame has one as long as its content.
+    // If the frame declares no window, the window is as large as its content.
     let window = window.or(named).unwrap_or_default();
     Ok((window, named, descriptor & 0x04 != 0))
 }
 
-/// Skips a frame's blocks; what they make at most.
+/// Skips a frame's blocks and returns an upper bound on their decompressed size.
 fn blocks(rest: &mut &[u8]) -> Result<usize, BatchError> {
     let mut most = 0usize;
     loop {

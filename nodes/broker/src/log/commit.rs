@@ -1,26 +1,32 @@
-//! The group commit: a task of the log's own takes what waits in the queue, appends it at once and
-//! syncs once for all. With `notify` a write starts a commit if none runs, and what comes meanwhile
-//! forms the next one: the first of a burst goes alone, and the convoy behind it. With `window` the
-//! first that waits has the committer wait for others, as long as the profile says or until a commit is
+//! Group commit. Each log has a commit task that takes the queued batches, appends them in one
+//! write and fsyncs once. In `notify` mode, an append starts a commit if none is running, and
+//! batches that arrive meanwhile form the next one. The first batch of a burst is therefore
+//! committed alone and the rest together. In `window` mode, the first queued batch starts a wait
+//! that ends after the profile's linger time or when a commit is full.
+//!
+//! As in Kafka, settings can let records count as durable before they are fsynced. The fsync then
+//! happens after a number of records, after an interval, or when a segment is rolled or the log is
+//! closed.
+//!
+//! Appenders hold the queue lock while pushing, and the commit task holds it while draining. The
+//! hold times are the costs of `queue_hold` (per byte of the batch) and `queue_drain` (one byte per
+//! batch).
+//!
+//! The queue is bounded in batches and in bytes. Appends beyond the batch limit are rejected.
+//! Beyond the byte limit, writers are blocked, because producers with `acks=0` could otherwise fill
+//! the memory unnoticed.
+//!
+//! When a log goes idle or is closed, it writes a marker that confirms that the last commit was
+//! durable. Without it, recovery would mistake corruption in that commit for a torn write. The
+//! marker is not fsynced, so a power loss soon afterwards may lose it. It is skipped if the disk is
 //! full.
 //!
-//! Settings may let records count as written before they are synced, as Kafka does: a sync then comes after
-//! so many of them, after a time, or when a segment is left or the log is closed.
+//! On a full disk, the commit task retries until there is space. Followers may already have
+//! replicated a queued batch, and no other batch may get its offsets in the same leader epoch. New
+//! appends are rejected meanwhile. Any other error fails the log.
 //!
-//! The queue has a lock. Who pushes holds it, and so does the committer while he takes: for how long is
-//! the price of `queue_hold` (bytes of the batch) and `queue_drain` (one byte for each batch).
-//!
-//! Writes that wait are bounded in number, beyond which they are refused, and in bytes, beyond which whoever
-//! writes is held back: who asks for no acknowledgement would otherwise fill the memory unnoticed.
-//!
-//! A log that has rested for a while, or is closed, writes a mark, which says that the last commit was
-//! durable: without it damage there would look like a torn end at the next start. The mark is not synced,
-//! so a power loss soon after may take it, and a full disk has none.
-//!
-//! A disk without room is waited for: what has an offset may have been copied by followers, and another
-//! batch must never get that offset in the same epoch. What comes meanwhile is refused. Any other error
-//! ends the log. Source: Chronik's group commit, whose profiles these are (writes in the queue, writes
-//! and bytes of a commit, the longest wait); its two committers are one here.
+//! Source: Chronik's group commit and its profiles (queue length, batches and bytes per commit,
+//! maximum wait). Its two committers are merged into one here.
 
 use std::io;
 use std::sync::Arc;
@@ -35,30 +41,30 @@ use crate::batch::Batch;
 use crate::config::{Own, WalCommit, WalProfile};
 use crate::event::BrokerEvent;
 
-/// Pause between two attempts to write to a full disk.
+/// The delay between attempts to write to a full disk.
 const ROOM_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a log rests before it writes a mark.
+/// How long a log must be idle before it writes a durability marker.
 const REST: Duration = Duration::from_millis(100);
 
-/// What a profile says.
+/// The queue, commit and fsync limits of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Profile {
-    /// Writes that may wait.
+    /// The maximum number of queued batches.
     pub(crate) queue: u64,
-    /// Writes of a commit.
+    /// The maximum number of batches per commit.
     pub(crate) batch: u64,
-    /// Bytes of a commit.
+    /// The maximum number of bytes per commit.
     pub(crate) bytes: u64,
-    /// How long the first waits, where commits have a window.
+    /// How long the first queued batch waits for others. `None` except in `window` mode.
     pub(crate) wait: Option<Duration>,
-    /// So many records are synced at once; 0: as many as there are.
+    /// The number of written records that triggers an fsync, or 0 for no limit.
     pub(crate) flush: u64,
-    /// How long one of them waits for that.
+    /// The maximum time that a written record waits for an fsync.
     pub(crate) flush_wait: Option<Duration>,
 }
 
-/// What was written and not synced.
+/// Tracks records that are written but not yet fsynced.
 #[derive(Debug, Default)]
 pub(crate) struct Unsynced {
     records: u64,
@@ -66,7 +72,7 @@ pub(crate) struct Unsynced {
 }
 
 impl Profile {
-    /// As configured.
+    /// Builds the commit profile from the broker's settings.
     pub(crate) fn of(own: &Own) -> Profile {
         let (queue, batch, megabytes, wait) = match own.wal_profile {
             WalProfile::Low => (2_500, 500, 5, 20),
@@ -91,22 +97,22 @@ impl Profile {
         }
     }
 
-    /// Whether so much waits that nobody is to add to it: another commit beside the next.
+    /// Whether appends must wait because the queue holds the bytes of two full commits.
     fn is_flooded(&self, state: &State) -> bool {
         state.waiting_bytes >= 2 * self.bytes
     }
 
-    /// Whether a commit is full.
+    /// Whether the queue holds enough for a full commit.
     pub(crate) fn is_full(&self, state: &State) -> bool {
         state.waiting as u64 >= self.batch || state.waiting_bytes >= self.bytes
     }
 }
 
-/// What there is to do.
+/// The commit task's next action.
 enum Next {
     Commit,
     Cut,
-    /// Nothing before that time.
+    /// Waits for a wake-up, or until the given timeout.
     Wait(Option<Duration>),
     End,
 }
@@ -129,7 +135,7 @@ impl Inner {
         if state.cut.is_some() {
             return Next::Cut;
         }
-        // At the end nobody waits for an operator.
+        // A closed log does not wait for an operator to free disk space.
         if state.waiting == 0 || (state.closed && state.no_room) {
             return if state.closed { Next::End } else { Next::Wait(None) };
         }
@@ -143,7 +149,8 @@ impl Inner {
         }
     }
 
-    /// Does what there is to do, or waits for it; `None` at the end.
+    /// Performs the commit task's next action, or waits for work. Returns `None` when the task
+    /// should exit.
     pub(crate) async fn turn(&self, writer: &mut Writer) -> Option<io::Result<()>> {
         let marks = writer.owes_mark() && !self.plants.rests_unmarked;
         match self.next() {
@@ -176,7 +183,8 @@ impl Inner {
         }
     }
 
-    /// Waits while too many bytes wait. Where none will be written soon, the append says so.
+    /// Waits while the queue holds too many bytes. Returns early if the disk is full or the log has
+    /// stopped, and the append then reports the error.
     pub(super) async fn has_room(&self) {
         loop {
             let drained = self.drained.notified();
@@ -191,7 +199,8 @@ impl Inner {
         }
     }
 
-    /// Nothing more is written. Who waits learns that it will not be durable.
+    /// Marks the log as failed. Nothing more is written, and tasks that wait for durability get an
+    /// error.
     pub(crate) fn fail(&self, error: &io::Error) {
         let mut state = self.state();
         state.failed = Some((error.kind(), error.to_string()));
@@ -202,7 +211,7 @@ impl Inner {
         drop((waiters, cut));
     }
 
-    /// Says in the file that all of it is durable.
+    /// Appends a marker that records how much of the segment is durable.
     pub(super) async fn mark(&self, writer: &mut Writer) -> io::Result<()> {
         let end = self.state().written;
         match writer.mark(end).await {
@@ -217,7 +226,7 @@ impl Inner {
         }
     }
 
-    /// One commit.
+    /// Takes one commit's batches from the queue and persists them.
     async fn commit(&self, writer: &mut Writer) -> io::Result<()> {
         let held = self.queue.lock().await;
         let waiting = (self.state().waiting as u64).min(self.profile.batch);
@@ -227,7 +236,8 @@ impl Inner {
         self.persist(writer, &batches).await.map(drop)
     }
 
-    /// Makes batches durable; false if there is no room and the log is closed, or is to be cut.
+    /// Writes `batches` and fsyncs if due. Returns false if the disk is full and the log is closed
+    /// or has a truncation pending.
     pub(crate) async fn persist(&self, writer: &mut Writer, batches: &[Batch]) -> io::Result<bool> {
         let (Some(last), count) = (batches.last(), batches.len() as u64) else { return Ok(true) };
         if !self.write(writer, batches).await? {
@@ -256,12 +266,12 @@ impl Inner {
         Ok(())
     }
 
-    /// Syncs what has waited long enough for that.
+    /// Performs a deferred fsync.
     async fn flush(&self, writer: &mut Writer) -> io::Result<()> {
         self.sync(writer, 0).await
     }
 
-    /// So many more records were written; whether all of them are to be synced now.
+    /// Counts `records` newly written records and returns whether an fsync is due.
     fn owes_sync(&self, records: u64) -> bool {
         let Profile { flush, flush_wait, .. } = self.profile;
         if flush == 1 {
@@ -275,7 +285,7 @@ impl Inner {
             || flush_wait.is_some_and(|w| now.since(since) >= w)
     }
 
-    /// How long it takes until somebody is due to be synced, where time decides that.
+    /// Returns the time until the next interval-based fsync, or `None` if none is pending.
     fn flush_due(&self) -> Option<Duration> {
         let waits = self.profile.flush_wait?;
         let since = self.unsynced.lock().since?;
@@ -293,8 +303,8 @@ impl Inner {
         }
     }
 
-    /// Writes batches, and begins segments between them. False if there was no room and somebody asked
-    /// for something else meanwhile; then the rest waits again.
+    /// Writes `batches`, rolling segments as needed. Returns false if a close or truncation is
+    /// requested while the disk is full. The unwritten batches are then requeued.
     async fn write(&self, writer: &mut Writer, batches: &[Batch]) -> io::Result<bool> {
         let mut rest = batches;
         while let Some(first) = rest.first() {
@@ -325,7 +335,8 @@ impl Inner {
         Ok(true)
     }
 
-    /// Waits a moment for room; false if there is something else to do than to write the rest.
+    /// Sleeps before retrying a write to a full disk. If the log is closed or has a truncation
+    /// pending, requeues `rest` and returns false instead.
     async fn room(&self, rest: &[Batch]) -> bool {
         {
             let mut state = self.state();
@@ -342,13 +353,14 @@ impl Inner {
         true
     }
 
-    /// Leaves the open segment and begins the next.
+    /// Closes the active segment and starts a new one at `base`.
     async fn roll(&self, writer: &mut Writer, base: i64) -> io::Result<()> {
         if writer.open.is_some() {
             let (from, index) = {
                 let state = self.state();
-                let left = state.segments.last().expect("the open one is known");
-                let (_, producers) = state.rolls.front().expect("it is to be begun");
+                let left =
+                    state.segments.last().expect("the active segment is in the segment list");
+                let (_, producers) = state.rolls.front().expect("a segment roll is pending");
                 let epochs = state.epochs.within(left.base, left.end);
                 (left.base, left.encode(epochs, producers))
             };
@@ -361,8 +373,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Notes what is in the file now, and before which of it marks stand; the answer is how many
-    /// batches.
+    /// Updates the index after a write and returns the number of batches. `markers` holds the
+    /// indices of the batches that a marker precedes.
     fn written(&self, batches: &[Batch], marks: &[usize]) -> usize {
         let mut state = self.state();
         let mut marks = marks.iter().peekable();

@@ -1,4 +1,5 @@
-//! When a commit begins and what it takes; what is refused, and what becomes of what was not.
+//! Tests for group commit: when a commit starts, which batches it includes, which appends are
+//! rejected, and what happens to accepted ones.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ fn append(bench: &Bench, count: usize) {
     }
 }
 
-/// The ends of the syncs so far, and the batches of each.
+/// Returns the fsync events so far, each with its end offset and batch count.
 fn synced(bench: &Bench) -> Vec<String> {
     bench.machine.said().into_iter().filter(|said| said.contains("durable")).collect()
 }
@@ -26,7 +27,7 @@ fn sync(end: i64, batches: u64) -> String {
 }
 
 #[test]
-fn what_comes_during_a_sync_forms_the_next_commit() {
+fn appends_during_an_fsync_form_the_next_commit() {
     let machine = TestMachine::new();
     let Bench { log, thread, mut writer, told, .. } =
         Bench::open(&machine, &Own::default()).unwrap();
@@ -38,7 +39,7 @@ fn what_comes_during_a_sync_forms_the_next_commit() {
     push(1);
     machine.hold_syncs(true);
     let mut turn = Box::pin(log.inner.turn(&mut writer));
-    // Nobody has woken the committer yet, so it finds all that came before.
+    // The commit task has not run yet, so its first commit includes all three batches.
     push(2);
     assert!(at_once(turn.as_mut()).is_none());
     push(4);
@@ -55,7 +56,7 @@ fn what_comes_during_a_sync_forms_the_next_commit() {
 }
 
 #[test]
-fn a_window_is_waited_for_unless_the_commit_is_full() {
+fn window_mode_waits_unless_the_commit_is_full() {
     let own = settings(&[("wal_commit", "window"), ("wal_profile", "low")]);
     let (machine, mut bench) = fresh(&own);
     append(&bench, 3);
@@ -64,7 +65,7 @@ fn a_window_is_waited_for_unless_the_commit_is_full() {
     assert_eq!((synced(&bench), now(&machine)), (vec![sync(3, 3)], 20_000_000));
     append(&bench, 501);
     bench.commit();
-    // The first 500 at once, the last one after its window.
+    // The first 500 batches commit immediately, and the last one after its window.
     assert_eq!(synced(&bench)[1..], [sync(503, 500), sync(504, 1)]);
     assert_eq!(now(&machine), 40_000_000);
 }
@@ -93,7 +94,7 @@ fn profiles_bound_the_queue_and_the_commit() {
 }
 
 #[test]
-fn who_finds_the_queue_held_waits_or_is_refused() {
+fn locked_queue_blocks_or_rejects_an_append() {
     for (how, line) in [("await", 0), ("try_lock", 1)] {
         let lines = if line == 0 { "0" } else { "3" };
         let own = settings(&[("backpressure", how), ("hot_log_lines", lines)]);
@@ -112,12 +113,12 @@ fn who_finds_the_queue_held_waits_or_is_refused() {
             assert_eq!(at_once(first).unwrap().unwrap().first, 0);
         }
         append(&bench, 1);
-        assert_eq!(machine.work("log_line").0, line, "one while the queue is held");
+        assert_eq!(machine.work("log_line").0, line, "one line is logged under the queue lock");
     }
 }
 
 #[test]
-fn without_room_what_has_a_place_waits_and_what_comes_is_refused() {
+fn full_disk_keeps_queued_batches_and_rejects_new_ones() {
     let (machine, mut bench) = fresh(&small());
     append(&bench, 2);
     bench.commit();
@@ -130,12 +131,12 @@ fn without_room_what_has_a_place_waits_and_what_comes_is_refused() {
     let mut waits = Bench::open(&full, &small()).unwrap();
     full.with_room(0, 0);
     append(&waits, 1);
-    // It tries five times, and would for ever.
+    // The commit task retries forever, so stop the disk after five operations.
     full.with_budget(5);
     waits.commit();
     assert_eq!(waits.append(0, &one()), Err(Refusal::NoRoom));
     assert_eq!((waits.log.end(), waits.log.durable()), (8, 7));
-    // One that is closed waits for nobody, and had promised nothing.
+    // A closed log does not wait for space. The queued batch was never reported durable.
     machine.with_room(0, 0);
     bench.log.inner.state().closed = true;
     bench.commit();
@@ -144,7 +145,7 @@ fn without_room_what_has_a_place_waits_and_what_comes_is_refused() {
 }
 
 #[test]
-fn segments_begin_also_where_there_was_no_room_for_their_heads() {
+fn segment_roll_is_retried_if_the_disk_is_full() {
     let own = small();
     let plain = TestMachine::new();
     let mut bench = Bench::open(&plain, &own).unwrap();
@@ -164,7 +165,7 @@ fn segments_begin_also_where_there_was_no_room_for_their_heads() {
 }
 
 #[test]
-fn a_sync_that_fails_ends_the_log_and_nothing_more_is_told() {
+fn failed_fsync_fails_the_log_and_stops_progress() {
     let own = small();
     let mut failed = 0;
     for good in 0..30 {
@@ -188,13 +189,17 @@ fn a_sync_that_fails_ends_the_log_and_nothing_more_is_told() {
             assert!(bench.copy(Vec::new()).is_err());
         }
         let end = Bench::open(&machine.after(true), &own).unwrap().log.end();
-        assert!(end >= bench.told(), "{} were told, {end} are there", bench.told());
+        assert!(
+            end >= bench.told(),
+            "{} records were reported durable, but {end} were recovered",
+            bench.told()
+        );
     }
     assert!(failed > 20, "{failed}");
 }
 
 #[test]
-fn who_waits_is_told_when_it_is_durable_or_gone() {
+fn durability_waiters_complete_on_commit_or_truncation() {
     let (_, mut bench) = fresh(&small());
     append(&bench, 4);
     let log = bench.log.clone();
@@ -214,16 +219,16 @@ fn who_waits_is_told_when_it_is_durable_or_gone() {
 }
 
 #[test]
-fn recent_batches_are_kept_as_long_as_they_have_to_be() {
+fn cache_keeps_unwritten_batches_and_evicts_written_ones() {
     let (_, mut bench) = fresh(&Own::default());
     let large = batch(1, 900_000, None);
     for _ in 0..12 {
         bench.append(0, &large).unwrap();
     }
-    assert_eq!(bench.log.inner.state().recent_from(), 0, "none is written");
+    assert_eq!(bench.log.inner.state().recent_from(), 0, "no batch is written yet");
     bench.commit();
     let from = bench.log.inner.state().recent_from();
-    assert_eq!(from, 3, "nine of them are 8 MB");
+    assert_eq!(from, 3, "nine batches fit in the 8 MiB cache");
     for offset in 0..12 {
         let got = bench.read(offset, 1_900_000).unwrap();
         assert_eq!((got[0].first(), got.len() as i64), (offset, (12 - offset).min(2)));
@@ -235,12 +240,12 @@ fn recent_batches_are_kept_as_long_as_they_have_to_be() {
 }
 
 #[test]
-fn a_planted_log_tells_what_is_only_written() {
+fn acked_at_write_bug_reports_unsynced_data_as_durable() {
     let (machine, mut bench) = planted("acked_at_write");
     append(&bench, 1);
     machine.hold_syncs(true);
     let mut waits = Box::pin(bench.log.inner.turn(&mut bench.writer));
-    // The first sync is that of the segment's head.
+    // The first fsync is for the segment header.
     assert!(at_once(waits.as_mut()).is_none());
     machine.hold_syncs(false);
     at_once(waits).unwrap().unwrap().unwrap();

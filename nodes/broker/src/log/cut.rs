@@ -1,12 +1,13 @@
-//! Cutting a log: a follower drops what its leader does not have. What waits and stays is written
-//! first, so that the files are all there is. Files of later segments go before anything else, the last
-//! of them first, so that whatever a power loss brings back has no gap; then the segment that holds the
-//! new end is cut and synced. Its index goes before that: one from before the cut would fit the segment
-//! again once that has grown to the same length. When a cut is done, all of it is durable.
+//! Log truncation, which a follower uses to drop records that its leader does not have. Queued
+//! batches below the new end are written first, so that the files hold the whole log. Later
+//! segments are then deleted, newest first, so that a power loss cannot leave a gap. Finally, the
+//! segment that contains the new end is truncated and fsynced. Its index is deleted beforehand,
+//! because a stale index would match again once the segment regrew to its old length. A completed
+//! truncation is fully durable.
 //!
-//! Producers are what they were at the new end, so the segment is read from its beginning, from the
-//! producers that the indexes before it remember. Where there are none, reading from the nearest mark
-//! is enough.
+//! Producer state must revert to the new end. It is rebuilt by replaying that segment from its
+//! start, on top of the state in the earlier segments' indexes. If there is no producer state,
+//! replay starts at the nearest marker.
 
 use std::io;
 
@@ -18,18 +19,18 @@ use super::segment::{Segment, index_file, log_file};
 use super::start::Start;
 use super::writer::{LOG, Open, Writer, remove};
 
-/// A cut that was asked for.
+/// A pending truncation request.
 pub(crate) struct Cut {
-    /// The new end.
+    /// The new log end offset.
     pub(crate) to: i64,
-    /// Whether the log begins there as well, with nothing.
+    /// Whether to discard the whole log and restart it empty at `to`.
     pub(crate) anew: bool,
-    /// Who waits for it.
+    /// Receives the new log end offset, or the error.
     pub(crate) done: oneshot::Sender<io::Result<i64>>,
 }
 
 impl Inner {
-    /// Cuts as asked for.
+    /// Performs the pending truncation.
     pub(crate) async fn cut(&self, writer: &mut Writer) -> io::Result<()> {
         let held = self.queue.lock().await;
         let Some(Cut { to, anew, done }) = self.state().cut.take() else { return Ok(()) };
@@ -116,8 +117,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Reads the segment that holds `end` up to there, with all before it where producers are wanted
-    /// anew.
+    /// Replays the segment that contains `end`, up to `end`. If `rebuild_producers` is set, also
+    /// loads the state of all earlier segments.
     async fn read_up_to(
         &self,
         writer: &Writer,
@@ -161,7 +162,7 @@ impl Inner {
         disk.sync_dir().await
     }
 
-    /// Goes on in the segment that was read, from where reading ended.
+    /// Reopens the replayed segment for appending, at the position where replay stopped.
     async fn reopen(
         &self,
         writer: &mut Writer,

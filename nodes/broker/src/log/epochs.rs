@@ -1,22 +1,23 @@
-//! Which leader's epoch begins at which offset: what a follower needs to find out how far its log
-//! agrees with its leader's. One entry for each epoch that left records, ascending in both. Nothing of
-//! it is stored: each batch says its epoch. Source: KIP-101 and Kafka's `LeaderEpochFileCache`.
+//! The leader epoch cache, which maps each leader epoch to its start offset. A follower uses it to
+//! find where its log diverges from the leader's. There is one entry per epoch that has records,
+//! ascending in both epoch and offset. The cache needs no separate file, because every batch
+//! carries its epoch. Source: KIP-101 and Kafka's `LeaderEpochFileCache`.
 //!
-//! Left out: an entry for an epoch in which nothing was written. Kafka makes one when a leader begins;
-//! here the end of the log stands for it, which is the same offset for as long as the leader has
-//! written nothing.
+//! Not modelled: entries for epochs without records. Kafka adds one when a leader takes over. Here
+//! the log end offset serves instead, and it is the same offset until the leader writes.
 
-/// The epochs of a log.
+/// The leader epochs of a log, each with its start offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Epochs(Vec<(i32, i64)>);
 
 impl Epochs {
-    /// The last epoch; -1 if there is none.
+    /// The latest leader epoch, or -1 if there is none.
     pub(crate) fn last(&self) -> i32 {
         self.0.last().map_or(-1, |(epoch, _)| *epoch)
     }
 
-    /// Records from `offset` on are of that epoch. False if it is older than the last one.
+    /// Assigns `epoch` to the records from `offset` on. Returns false if it is older than the
+    /// latest epoch.
     pub(crate) fn note(&mut self, epoch: i32, offset: i64) -> bool {
         let last = self.last();
         if epoch > last {
@@ -25,40 +26,41 @@ impl Epochs {
         epoch >= last
     }
 
-    /// The epoch of the record at that offset; -1 before the first.
+    /// Returns the leader epoch of the record at `offset`, or -1 if `offset` precedes the first
+    /// epoch.
     pub(crate) fn at(&self, offset: i64) -> i32 {
         let after = self.0.partition_point(|(_, start)| *start <= offset);
         after.checked_sub(1).map_or(-1, |i| self.0[i].0)
     }
 
-    /// The log ends at `end` now.
+    /// Removes the epochs that start at or after `end`.
     pub(crate) fn cut(&mut self, end: i64) {
         let keep = self.0.partition_point(|(_, start)| *start < end);
         self.0.truncate(keep);
     }
 
-    /// The last one, and where it begins.
+    /// The latest leader epoch and its start offset.
     pub(crate) fn latest(&self) -> Option<(i32, i64)> {
         self.0.last().copied()
     }
 
-    /// The log's files begin at `base` now. The epoch of the record before that stays: whoever has an earlier
-    /// one there is found out by it.
+    /// Removes old epochs when the first segment now starts at `base`. Keeps the epoch of the
+    /// record before `base`, to detect a replica that has an earlier epoch there.
     pub(crate) fn begin(&mut self, base: i64) {
         let before = self.0.partition_point(|(_, start)| *start < base);
         self.0.drain(..before.saturating_sub(1));
     }
 
-    /// Those that begin in this range of offsets.
+    /// Returns the epochs that start in the offset range `from..to`.
     pub(crate) fn within(&self, from: i64, to: i64) -> &[(i32, i64)] {
         let begin = self.0.partition_point(|(_, start)| *start < from);
         let end = self.0.partition_point(|(_, start)| *start < to);
         &self.0[begin..end]
     }
 
-    /// The greatest epoch that is not after `epoch`, and the offset behind its last record, in a log
-    /// that begins at `start` and ends at `end`. If there is none, `epoch` itself and the first offset
-    /// of a later one: nothing agrees.
+    /// Returns the largest epoch up to `epoch` and the offset after its last record, for a log that
+    /// spans `start..end`. If there is none, the logs have nothing in common, and the result is
+    /// `epoch` and the first later epoch's start offset (or `start`).
     pub(crate) fn end_of(&self, epoch: i32, start: i64, end: i64) -> (i32, i64) {
         let after = self.0.partition_point(|(known, _)| *known <= epoch);
         let ends = self.0.get(after).map_or(end, |(_, start)| *start);
@@ -90,9 +92,9 @@ mod tests {
     }
 
     proptest! {
-        /// Against the plain list of each record's epoch.
+        /// Compares the cache with a list that holds every record's epoch.
         #[test]
-        fn the_list_says_what_the_records_say(
+        fn cache_matches_per_record_epochs(
             steps in prop::collection::vec((0i32..3, 1i64..5), 0..12), cut in 0i64..40,
             epoch in 0i32..30,
         ) {

@@ -1,56 +1,59 @@
-//! What a log's files hold beside batches: the head of a segment, and marks between batches. Both look
-//! like a batch up to the byte that names its format, so that a reader goes from one to the next by the
-//! same length.
+//! The two kinds of fixed-size frame that segment files hold besides batches: the segment header,
+//! and markers between batches. Both have a batch's layout up to the magic byte, so a reader can
+//! use the same length field to step over all three.
 //!
 //! ```text
-//!  0 offset of what follows      16 format (0x77)   17 kind      24 a: durable bytes, or the salt
-//!  8 length behind this field    18 zero                         32 b: its own position
-//! 12 crc32c of all the rest      20 sum of stamps, or the place  40 zero
+//!  0 offset of the next record   16 magic (0x77)   17 kind       24 a: durable bytes, or the salt
+//!  8 length after this field     18 zero                         32 b: the marker's file position
+//! 12 crc32c of all other bytes   20 stamp or partition checksum  40 zero
 //! ```
 //!
-//! A batch's own checksum leaves out its offset and its epoch, because a leader stamps them. So each
-//! mark sums up the stamps of the batches between it and the mark before. It also says up to where the
-//! file was known to be durable when it was written: what is bad before that place is damage, and not
-//! the torn end of a write that never was acknowledged. A mark's checksum begins with the salt of its
-//! segment, a number that the broker draws, so bytes that a client chose are no mark; and a mark names
-//! its own position, so a copy is none.
+//! A batch's checksum excludes its *stamp* (base offset and leader epoch), because the leader
+//! assigns it. Each marker therefore holds a checksum of the stamps of the batches since the
+//! previous marker. It also records how many bytes of the file were durable when it was written.
+//! Invalid data before that position is corruption, not the torn end of an unacknowledged write.
+//!
+//! A marker's checksum is seeded with the segment's random salt, so a client cannot forge a marker
+//! in its payload. A marker also stores its own position, so a copy elsewhere is invalid.
 
 use crate::batch::{Batch, part};
 
-/// Bytes of a head or a mark.
+/// The length of a segment header or marker, in bytes.
 pub(crate) const FRAME: usize = 48;
-/// Bytes of anything in the file up to and with the byte that names its format.
+/// The length of the prefix that batches and frames share, up to and including the magic byte.
 pub(crate) const PREFIX: usize = 17;
-/// No batch of Kafka's is of this format.
+/// The magic byte of segment headers and markers. No Kafka batch format uses this value.
 pub(crate) const FORMAT: u8 = 0x77;
 const HEAD: u8 = 1;
 const MARK: u8 = 2;
 
-/// The beginning of a segment.
+/// The header at the start of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// The offset of its first record.
+    /// The offset of the segment's first record.
     pub(crate) base: i64,
-    /// What the checksums of its marks begin with.
+    /// The random seed for the checksums of the segment's markers.
     pub(crate) salt: u32,
-    /// Whose log it is: a checksum of the partition's name.
+    /// A checksum of the partition's name, which identifies the log that owns the segment.
     pub(crate) place: u32,
 }
 
-/// A mark between batches.
+/// A marker between batches. It records how much of the file is durable and protects the preceding
+/// batches' offsets and epochs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     /// The offset of the next record.
     pub(crate) offset: i64,
-    /// Where it stands in the file.
+    /// The marker's byte position in the file.
     pub(crate) at: u64,
-    /// So many bytes of the file were known to be durable.
+    /// The number of bytes of the file that were durable when the marker was written.
     pub(crate) durable: u64,
-    /// The stamps of the batches since the mark before, or since the head.
+    /// The checksum of the batch stamps (offset and leader epoch) since the previous marker or the
+    /// segment header.
     pub(crate) stamps: u32,
 }
 
-/// The sum of stamps with those of one more batch.
+/// Extends the running stamp checksum with a batch's base offset, leader epoch and CRC.
 pub(crate) fn stamp(sum: u32, batch: &Batch) -> u32 {
     let header = batch.header();
     let mut bytes = [0; 16];
@@ -99,19 +102,20 @@ fn decode(salt: u32, bytes: &[u8]) -> Option<Fields> {
     })
 }
 
-/// Whether that is whole, with this salt, and of a kind that this version does not know.
+/// Whether `bytes` is an intact frame for this salt, of a kind that this version does not
+/// recognise.
 pub(crate) fn is_foreign(salt: u32, bytes: &[u8]) -> bool {
     decode(salt, bytes).is_some_and(|fields| ![HEAD, MARK].contains(&fields.kind))
 }
 
 impl Head {
-    /// In bytes.
+    /// Encodes the segment header.
     pub(crate) fn encode(&self) -> [u8; FRAME] {
         let a = u64::from(self.salt);
         encode(0, &Fields { offset: self.base, kind: HEAD, sum: self.place, a, b: 0 })
     }
 
-    /// Out of the first bytes of a segment.
+    /// Decodes the header from the first bytes of a segment file.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Head> {
         let fields = decode(0, bytes).filter(|fields| fields.kind == HEAD)?;
         Some(Head { base: fields.offset, salt: u32::try_from(fields.a).ok()?, place: fields.sum })
@@ -119,14 +123,14 @@ impl Head {
 }
 
 impl Mark {
-    /// In bytes.
+    /// Encodes the marker for a segment with the given salt.
     pub(crate) fn encode(&self, salt: u32) -> [u8; FRAME] {
         let offset = self.offset;
         let sum = self.stamps;
         encode(salt, &Fields { offset, kind: MARK, sum, a: self.durable, b: self.at })
     }
 
-    /// Out of the bytes at that position of a segment of that salt.
+    /// Decodes a marker that was read at position `at` of a segment with the given salt.
     pub(crate) fn decode(salt: u32, at: u64, bytes: &[u8]) -> Option<Mark> {
         let fields = decode(salt, bytes).filter(|fields| fields.kind == MARK && fields.b == at)?;
         Some(Mark { offset: fields.offset, at, durable: fields.a, stamps: fields.sum })
@@ -140,7 +144,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn heads_and_marks_come_back(
+        fn headers_and_markers_round_trip(
             offset in any::<i64>(), salt in 1u32.., stamps in any::<u32>(), at in any::<u64>(),
             durable in any::<u64>(), flip in 0..FRAME * 8,
         ) {

@@ -1,16 +1,18 @@
-//! The log of a partition, which is its write-ahead log: batches as their producers made them, in
-//! segments. An append assigns offsets, puts the batch into a queue and returns; a committer writes
-//! what waits and syncs it once for all. What an append needs to know lies in memory: ends, epochs,
-//! producers, an index, recent batches.
+//! A partition's log, which is also its write-ahead log. It stores producers' batches in segment
+//! files. An append assigns offsets, queues the batch and returns. A commit task then writes the
+//! queued batches and fsyncs them together. Appends use only in-memory state: end offsets, leader
+//! epochs, producer state, the index and recent batches.
 //!
-//! A log never says that something is durable which a power loss could take, and it never forgets what
-//! was durable but by `truncate`: damage makes `open` fail with `InvalidData`. There is one exception:
-//! damage of a last commit that no mark on the disk vouches for looks like a torn end and is cut.
-//! Left out: compaction; transactions.
+//! The log never reports data as durable that a power loss could destroy. It discards durable data
+//! only through `truncate`, and corruption makes `open` fail with `InvalidData`. There is one
+//! exception. If no on-disk marker confirms that the last commit was durable, corruption in it
+//! looks like a torn write and is truncated.
 //!
-//! `frame` is what stands in the files beside batches, `segment` their index, `recover` opens them,
-//! `commit` is the group commit, `cut` truncation, `start` what is deleted at the front; `epochs`, `policy`
-//! and `producers` are pure.
+//! Not supported: compaction, transactions.
+//!
+//! `frame` defines segment headers and markers, `segment` the index, `recover` startup recovery,
+//! `commit` group commit, `truncate` truncation, and `start` deletion at the start of the log.
+//! `epochs`, `policy` and `producers` do no I/O.
 
 mod commit;
 mod cut;
@@ -49,55 +51,55 @@ pub(crate) use recent::Recent;
 use state::State;
 use writer::Writer;
 
-/// What a log says: the committer after each sync, and who governs it.
+/// A notification from a log, sent after each commit, on failure and on a policy change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// Everything before that offset is durable.
+    /// All records before this offset are durable.
     Durable(i64),
-    /// A write or a sync failed; nothing more will be durable.
+    /// A write or fsync failed. No further records will become durable.
     Failed(ErrorKind),
-    /// A policy holds under which something may have to go.
+    /// The log has a new retention policy that may delete segments.
     Governed,
 }
 
-/// Who is told of progress. It must not keep the log alive.
+/// The callback that receives a log's [`Progress`]. It must not hold a strong reference to the log.
 pub(crate) type Told = Arc<dyn Fn(Progress) + Send + Sync>;
 
-/// Where a batch is.
+/// The offsets of an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Appended {
-    /// The offset of its first record.
+    /// The offset of the batch's first record.
     pub(crate) first: i64,
-    /// The offset of its last record.
+    /// The offset of the batch's last record.
     pub(crate) last: i64,
-    /// Whether it was there before.
+    /// Whether the batch duplicates one that was already in the log.
     pub(crate) repeated: bool,
 }
 
-/// Why a batch was not appended.
+/// The reason that a batch was not appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// Somebody else holds the queue.
+    /// Another task holds the queue lock.
     QueueBusy,
-    /// So many wait already.
+    /// The queue has reached its maximum number of batches.
     QueueFull,
     /// The disk is full.
     NoRoom,
-    /// Its number is not the producer's next.
+    /// The sequence number is not the next one expected from the producer.
     OutOfOrderSequence,
-    /// Its producer is not known, and it is not its first.
+    /// The producer is unknown, and the batch does not start at sequence number 0.
     UnknownProducer,
-    /// Its producer has a later epoch.
+    /// The producer is fenced by a later producer epoch.
     InvalidProducerEpoch,
-    /// The log holds records of a later leader.
+    /// The log has records from a later leader epoch.
     StaleEpoch,
-    /// The log has ended.
+    /// The log has failed or is closed.
     Failed(ErrorKind),
 }
 
 impl Refusal {
-    /// Kafka's error, and a word for it. What may go better the next time has one that clients try again
-    /// after.
+    /// Returns the Kafka error and a keyword for the reason. Transient failures map to errors that
+    /// clients retry.
     pub(crate) fn told(self) -> (Kafka, &'static str) {
         match self {
             Refusal::QueueBusy => (Kafka::KafkaStorageError, "queue_busy"),
@@ -122,7 +124,7 @@ pub(crate) struct Log {
     inner: Arc<Inner>,
 }
 
-/// What the log's users and its committer share.
+/// The state shared by a log's handles and its commit task.
 struct Inner {
     host: Host,
     thread: Thread,
@@ -130,20 +132,20 @@ struct Inner {
     hot: HotLog,
     told: Told,
     profile: Profile,
-    /// What was written and not synced, where the settings allow that.
+    /// Records that are written but not yet fsynced, if the settings allow deferred fsyncs.
     unsynced: Mutex<Unsynced>,
-    /// Bytes between two entries of a segment's index.
+    /// The number of bytes between entries of a segment's index.
     interval: u64,
     limits: Limits,
     refuses_if_held: bool,
     plants: Plants,
-    /// The lock of the queue; it guards nothing but its own time.
+    /// The queue lock. It guards no data and only models the time for which it is held.
     queue: tokio::sync::Mutex<()>,
-    /// There is something to do for the committer.
+    /// Wakes the commit task when it has work.
     wake: Notify,
-    /// Less waits for him than before, or nothing will go on.
+    /// Notified when the queue shrinks or can no longer make progress.
     drained: Notify,
-    /// Held by who drops or cuts segments.
+    /// Held while deleting or truncating segments.
     front: tokio::sync::Mutex<()>,
     state: Mutex<State>,
     committing: Mutex<Option<Task>>,
@@ -154,7 +156,7 @@ impl Inner {
         self.state.lock()
     }
 
-    /// Reads what there is; the writer goes on where that ends.
+    /// Recovers the log from disk. Returns its state and a writer positioned at its end.
     async fn open(
         host: &Host,
         place: &Place,
@@ -202,7 +204,8 @@ impl Inner {
         Ok((inner, writer))
     }
 
-    /// Lets go of the state after batches came in. Where they do not fit, whoever has most makes room.
+    /// Releases the state lock after an append. If the batch cache is over budget, evicts from the
+    /// logs that cache the most.
     fn leave(&self, mut state: MutexGuard<'_, State>) {
         let crowded = state.crowds();
         drop(state);
@@ -211,7 +214,7 @@ impl Inner {
         }
     }
 
-    /// Charges for the time in which the queue is held.
+    /// Charges the CPU time spent holding the queue lock.
     async fn hold(&self, thread: &Thread, bytes: u64) {
         thread.run(Work { kind: "queue_hold", bytes }, || ()).await;
         let end = self.state().end;
@@ -220,7 +223,7 @@ impl Inner {
         }
     }
 
-    /// Puts a stamped batch into the queue.
+    /// Queues a batch whose offsets and leader epoch are already assigned.
     fn push(&self, state: &mut State, batch: &Batch, leads: bool) {
         let clock = self.host.clock();
         state.push(batch, || clock.now());
@@ -241,7 +244,7 @@ impl Inner {
         });
     }
 
-    /// What a leader appends.
+    /// Validates a producer's batch on the leader, assigns its offsets and queues it.
     fn enqueue(&self, epoch: i32, batch: &Batch) -> Result<Appended, Refusal> {
         let mut state = self.state();
         if let Some(failure) = state.refuses() {
@@ -266,7 +269,8 @@ impl Inner {
         Ok(Appended { first: batch.first(), last: batch.last(), repeated: false })
     }
 
-    /// Wakes the committer if it may wait for what has come; it looks again after each commit.
+    /// Wakes the commit task if the queue just became non-empty or holds a full commit. The task
+    /// also checks the queue after each commit.
     fn wake_committer(&self, state: &State) {
         if state.waiting == 1 || self.profile.is_full(state) {
             self.wake.notify_one();
@@ -291,11 +295,12 @@ impl Holder for Inner {
 }
 
 impl Log {
-    /// Opens a partition's log, on thread `log`, and starts its committer. It keeps recent batches as far as
-    /// the broker's `recent` allows. `told` must not keep the log alive.
+    /// Opens a partition's log on the `log` thread and starts its commit task. The log caches
+    /// recent batches within the broker-wide budget `recent`. `on_progress` must not hold a strong
+    /// reference to the log.
     ///
     /// # Errors
-    /// `InvalidData` if what was durable is damaged; what the disk says.
+    /// `InvalidData` if durable data is corrupt, or any disk error.
     pub(crate) async fn open(
         host: &Host,
         place: &Place,
@@ -322,7 +327,7 @@ impl Log {
         Ok(Log { inner })
     }
 
-    /// What holds for this log from now on.
+    /// Sets the log's retention and segment policy.
     pub(crate) fn govern(&self, policy: Policy) {
         self.inner.state().policy = policy;
         if policy.deletes() {
@@ -330,55 +335,55 @@ impl Log {
         }
     }
 
-    /// What holds for it.
+    /// The log's retention and segment policy.
     pub(crate) fn policy(&self) -> Policy {
         self.inner.state().policy
     }
 
-    /// The offset behind the last record, durable or not.
+    /// The log end offset: one past the last record, durable or not.
     pub(crate) fn end(&self) -> i64 {
         self.inner.state().end
     }
 
-    /// The offset behind the last record that is durable.
+    /// The offset after the last durable record.
     pub(crate) fn durable(&self) -> i64 {
         self.inner.state().durable
     }
 
-    /// The epoch of the record at that offset; -1 if there is none.
+    /// Returns the leader epoch of the record at `offset`, or -1 if there is no such record.
     pub(crate) fn epoch_at(&self, offset: i64) -> i32 {
         let state = self.inner.state();
         if offset < state.end { state.epochs.at(offset) } else { -1 }
     }
 
-    /// The greatest epoch that is not after `epoch` and left records, and the offset behind the last of
-    /// them. If there is none, `epoch` itself and the first offset.
+    /// Returns the largest leader epoch up to `epoch` that has records, and the offset after its
+    /// last record. If there is none, returns `epoch` and the log's first offset.
     pub(crate) fn end_of_epoch(&self, epoch: i32) -> (i32, i64) {
         let state = self.inner.state();
         state.epochs.end_of(epoch, state.base, state.end)
     }
 
-    /// Why the log failed, if it did.
+    /// Returns the error that made the log fail, if any.
     pub(crate) fn failure(&self) -> Option<io::Error> {
         let state = self.inner.state();
         state.failed.is_some().then(|| self.inner.error(&state))
     }
 
-    /// Writes that wait for a commit, and how many may.
+    /// Returns the number of queued batches and the queue's capacity.
     pub(crate) fn queue_fill(&self) -> (u64, u64) {
         (self.inner.state().waiting as u64, self.inner.profile.queue)
     }
 
-    /// Completes when the queue may take more bytes.
+    /// Waits until the queue can accept more bytes.
     pub(crate) async fn has_room(&self) {
         self.inner.has_room().await;
     }
 
-    /// Appends a producer's batch as the leader of that epoch. Returns when it has its place and waits
-    /// to be written; calls are served in the order in which they are first polled.
+    /// Appends a producer's batch as the leader for `epoch`. Returns once the batch has offsets and
+    /// is queued for writing. Calls are served in the order in which they are first polled.
     ///
     /// # Errors
-    /// Why it was not appended. It then left no trace.
+    /// The reason that the batch was rejected. The log is then unchanged.
     pub(crate) async fn append(
         &self,
         thread: &Thread,
@@ -396,11 +401,12 @@ impl Log {
         outcome
     }
 
-    /// Appends what a leader has, as it is; the first batch must begin at the end. Returns when they
-    /// wait to be written.
+    /// Appends batches from the leader unchanged. The first must start at the log end offset.
+    /// Returns once they are queued for writing.
     ///
     /// # Errors
-    /// `InvalidInput` if they do not follow, or are of an earlier epoch; what ended the log.
+    /// `InvalidInput` if a batch is not contiguous or has an earlier leader epoch. Also fails if
+    /// the log has failed or is closed.
     pub(crate) async fn append_replica(
         &self,
         thread: &Thread,
@@ -427,10 +433,11 @@ impl Log {
         Ok(())
     }
 
-    /// Waits until everything before `end` is durable.
+    /// Waits until all records before `end` are durable.
     ///
     /// # Errors
-    /// What ended the log; `NotFound` if it was cut before that offset.
+    /// `NotFound` if the log is truncated below `end`. Also fails if the log has failed or is
+    /// closed.
     pub(crate) async fn durable_to(&self, end: i64) -> io::Result<()> {
         let waiter = {
             let mut state = self.inner.state();
@@ -454,11 +461,12 @@ impl Log {
         }
     }
 
-    /// Cuts the log to that end, or to the beginning of the batch in which that lies; returns the new
-    /// end, and everything before it is durable then. Must not be called beside `append`.
+    /// Truncates the log to `end`, or to the start of the batch that contains `end`. Returns the
+    /// new log end offset, and all records before it are then durable. Must not run concurrently
+    /// with `append`.
     ///
     /// # Errors
-    /// What ended the log.
+    /// If the log has failed or is closed.
     pub(crate) async fn truncate(&self, end: i64) -> io::Result<i64> {
         self.cut(|done| Cut { to: end, anew: false, done }).await
     }
@@ -483,7 +491,7 @@ impl Log {
         }
     }
 
-    /// Takes no more; returns when what waits is durable, or could not be.
+    /// Stops accepting appends. Returns when the queued batches are durable or cannot be written.
     pub(crate) async fn close(&self) {
         self.inner.state().closed = true;
         self.inner.wake.notify_one();

@@ -1,41 +1,45 @@
-//! What a topic's settings say of its logs: how long closed segments stay, how many bytes there may be, and
-//! how long a segment grows. Which segments go is decided here, out of what is known of them.
+//! A topic's log policy: the maximum age of closed segments, the maximum log size, and the segment
+//! size. This module decides which segments to delete.
 //!
-//! The oldest goes first, and only if all of it lies before `below`, which is what every replica in sync
-//! has. The segment that is written to stays, however old. Source: Kafka's `retention.ms`, `retention.bytes`
-//! and `segment.bytes`; what a segment's age is, `retention` says. Left out: segments that are closed by
-//! time.
+//! Segments are deleted oldest first, and only if they are entirely below `delete_limit`, the
+//! offset that the whole ISR has reached. The active segment is never deleted. The `retention`
+//! module defines a segment's age. Source: Kafka's `retention.ms`, `retention.bytes` and
+//! `segment.bytes`.
+//!
+//! Not supported: time-based segment rolling.
 
 use std::time::Duration;
 
 use crate::config::Own;
 
-/// What holds for the logs of a topic.
+/// The retention and segment settings for a topic's logs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Policy {
-    /// A closed segment goes at that age; `None`: never.
+    /// The age at which a closed segment is deleted, or `None` for no age limit.
     pub(crate) retention: Option<Duration>,
-    /// The oldest go while so many bytes are left without them; `None`: never.
+    /// The oldest segments are deleted as long as at least this many bytes remain. `None` means no
+    /// size limit.
     pub(crate) retention_bytes: Option<u64>,
-    /// The longest segment.
+    /// The maximum segment size, in bytes.
     pub(crate) segment: u64,
 }
 
-/// A segment that is not written to any more.
+/// A segment that no longer receives appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Closed {
-    /// Its first offset.
+    /// The offset of the segment's first record.
     pub(crate) base: i64,
-    /// The offset behind its last record.
+    /// The offset after the segment's last record.
     pub(crate) end: i64,
-    /// The length of its file.
+    /// The length of the segment file.
     pub(crate) bytes: u64,
-    /// What tells it from one that began at the same offset before.
+    /// The segment's random salt, which distinguishes it from an earlier segment with the same base
+    /// offset.
     pub(crate) salt: u32,
 }
 
 impl Policy {
-    /// What holds for a topic of which nothing else is said.
+    /// Returns the broker's default policy, for topics without overrides.
     pub(crate) fn of(own: &Own) -> Policy {
         Policy {
             retention: Some(own.retention).filter(|age| !age.is_zero()),
@@ -44,13 +48,13 @@ impl Policy {
         }
     }
 
-    /// Whether anything is ever to go.
+    /// Whether the policy has an age or size limit.
     pub(crate) fn deletes(&self) -> bool {
         self.retention.is_some() || self.retention_bytes.is_some()
     }
 
-    /// Where a log of so many bytes is to begin, whose closed segments are these, each with its age, the
-    /// oldest first; `None` if it is to stay as it is.
+    /// Returns the new log start offset, or `None` if nothing is to be deleted. `closed` lists the
+    /// closed segments with their ages, oldest first, and `bytes` is the log's total size.
     pub(crate) fn begins(
         &self,
         closed: &[(Closed, Duration)],
@@ -84,7 +88,7 @@ mod tests {
         Policy::of(&own(&[("retention", &age), ("retention_bytes", &bytes)]))
     }
 
-    /// Segments of ten records and 100 bytes, of those ages in seconds.
+    /// Builds segments of ten records and 100 bytes each, with the given ages in seconds.
     fn closed(ages: &[u64]) -> Vec<(Closed, Duration)> {
         let one = |(i, age): (usize, &u64)| {
             let base = 10 * i as i64;
@@ -94,22 +98,30 @@ mod tests {
     }
 
     #[test]
-    fn by_default_everything_stays() {
+    fn default_policy_deletes_nothing() {
         let policy = Policy::of(&Own::default());
         assert!(!policy.deletes());
         assert_eq!(policy.begins(&closed(&[u64::MAX / 2, 0]), u64::MAX, NEVER), None);
     }
 
     #[test]
-    fn old_segments_go_in_their_order() {
+    fn expired_segments_are_deleted_oldest_first() {
         let policy = policy(60, 0);
         assert_eq!(policy.begins(&closed(&[80, 60, 59, 90]), 500, NEVER), Some(20));
-        assert_eq!(policy.begins(&closed(&[10, 90]), 300, NEVER), None, "a gap is never made");
-        assert_eq!(policy.begins(&closed(&[80, 60]), 300, 19), Some(10), "not all is replicated");
+        assert_eq!(
+            policy.begins(&closed(&[10, 90]), 300, NEVER),
+            None,
+            "deletion never leaves a gap"
+        );
+        assert_eq!(
+            policy.begins(&closed(&[80, 60]), 300, 19),
+            Some(10),
+            "unreplicated records are kept"
+        );
     }
 
     #[test]
-    fn so_many_bytes_are_left_at_least() {
+    fn size_retention_keeps_at_least_the_limit() {
         let policy = policy(0, 250);
         let ages = [0; 4];
         assert_eq!(policy.begins(&closed(&ages), 450, NEVER), Some(20));

@@ -1,14 +1,17 @@
-//! What a partition remembers of idempotent producers: the last five batches of each, by the numbers of
-//! their records. A batch that is among them is in the log already and is acknowledged again with its
-//! offsets; one that comes next is new; anything else is out of order, also what is older: clients take
-//! "duplicate" for "stored", and nobody knows that of a batch that is cut otherwise. It follows from the log
-//! alone, so every replica that has the same log remembers the same. Source: Kafka's `ProducerStateManager`.
+//! A partition's state for idempotent producers: the sequence numbers of each producer's last five
+//! batches. A batch that matches one of them is a duplicate and is acknowledged again with its
+//! original offsets. A batch with the next sequence number is new. Any other batch is out of order,
+//! even an older one. Clients treat "duplicate" as "stored", which cannot be confirmed for a batch
+//! with different boundaries. The state is derived from the log alone, so replicas with the same
+//! log have the same state. Source: Kafka's `ProducerStateManager`.
 //!
-//! Where Kafka takes any number from a producer that it does not know, this one wants the first: a new
-//! leader may otherwise take a producer's second batch before its first, which is then refused for
-//! ever. To such a batch it says "out of order", after which clients send again what is missing, unless the
-//! producer may have been forgotten: "unknown" has them begin anew. Left out: transactions, and forgetting
-//! by time. The producer that wrote least recently is forgotten first.
+//! Kafka accepts any sequence number from an unknown producer, but this broker requires 0.
+//! Otherwise a new leader could accept a producer's second batch before its first, and then reject
+//! the first forever. Such a batch gets "out of order", so the client resends the missing batches.
+//! If the producer may have been evicted, it gets "unknown producer" instead, so the client
+//! restarts its sequence. The producer that wrote least recently is evicted first.
+//!
+//! Not supported: transactions, time-based expiry.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,10 +19,10 @@ use super::Refusal;
 use crate::batch::{Batch, Header};
 use crate::rules::Plants;
 
-/// Batches that are remembered of each.
+/// The number of recent batches tracked per producer.
 const WINDOW: usize = 5;
 
-/// A batch in the log.
+/// The sequence numbers and offsets of a batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Written {
     sequence: i32,
@@ -31,61 +34,61 @@ struct Written {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Producer {
     epoch: i16,
-    /// The oldest first; never empty.
+    /// The producer's most recent batches, oldest first. Never empty.
     window: VecDeque<Written>,
 }
 
-/// What is to be done with a batch that is not refused.
+/// The result of the sequence check for an accepted batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// It is appended.
+    /// The batch is new and must be appended.
     New,
-    /// It is in the log, at these offsets.
+    /// The batch is already in the log, with these first and last offsets.
     Repeated(i64, i64),
 }
 
-/// The producers of a partition.
+/// The state of a partition's idempotent producers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Producers {
-    /// There may have been others before the log's beginning.
+    /// Whether untracked producers may have written before the start of the log.
     pub(crate) blank: bool,
     most: usize,
     plants: Plants,
     all: BTreeMap<i64, Producer>,
-    /// Who wrote last at which offset.
+    /// Maps each producer's last written offset to its id, for eviction.
     latest: BTreeMap<i64, i64>,
 }
 
-/// The number after so many more; numbers begin anew at 0 after 2^31 - 1.
+/// Adds `count` to a sequence number. Sequence numbers wrap to 0 after 2^31 - 1.
 fn advance(sequence: i32, count: i32) -> i32 {
     ((i64::from(sequence) + i64::from(count)) & i64::from(i32::MAX)) as i32
 }
 
 impl Producers {
-    /// None, and how many may be remembered.
+    /// Creates an empty table that tracks up to `limit` producers.
     pub(crate) fn new(most: u64, plants: Plants) -> Producers {
         let most = usize::try_from(most.max(1)).unwrap_or(usize::MAX);
         Producers { blank: false, most, plants, all: BTreeMap::new(), latest: BTreeMap::new() }
     }
 
-    /// Whether none is known.
+    /// Whether no producer is tracked.
     pub(crate) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// The same without any.
+    /// Returns an empty table with the same configuration.
     pub(crate) fn emptied(&self) -> Producers {
         Producers { all: BTreeMap::new(), latest: BTreeMap::new(), ..*self }
     }
 
-    /// What is to be done with a producer's batch.
+    /// Checks a batch's producer epoch and sequence number, and classifies it as new or duplicate.
     pub(crate) fn admit(&self, header: &Header) -> Result<Admission, Refusal> {
         if header.producer < 0 {
             return Ok(Admission::New);
         }
         let sequence = header.sequence;
         let Some(known) = self.all.get(&header.producer) else {
-            // A table with room has forgotten nobody, if it was there from the beginning.
+            // A complete table that is not full has never evicted a producer.
             return match sequence {
                 0 => Ok(Admission::New),
                 _ if self.plants.producers_not_rebuilt => Ok(Admission::New),
@@ -107,9 +110,9 @@ impl Producers {
         if let Some(written) = known.window.iter().find(same) {
             return Ok(Admission::Repeated(written.first, written.last));
         }
-        let last = known.window.back().expect("a producer is known by what it wrote");
+        let last = known.window.back().expect("a tracked producer has at least one batch");
         let next = advance(last.sequence, last.count);
-        // Numbers go round, so what lies less than half of the way back is older.
+        // Sequence numbers wrap, so one that is less than half the range behind is older.
         let ahead = sequence.wrapping_sub(next) & i32::MAX;
         match ahead {
             0 => Ok(Admission::New),
@@ -118,7 +121,7 @@ impl Producers {
         }
     }
 
-    /// A batch is in the log.
+    /// Records a batch that was appended to the log.
     pub(crate) fn note(&mut self, batch: &Batch) {
         let header = batch.header();
         if header.producer < 0 {
@@ -155,7 +158,7 @@ impl Producers {
         self.latest.insert(written.last, id);
     }
 
-    /// In bytes: for each its id, its epoch, how many batches, and those.
+    /// Encodes each producer's id, epoch, batch count and batches.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         out.extend_from_slice(&(self.all.len() as u32).to_be_bytes());
@@ -173,7 +176,7 @@ impl Producers {
         out
     }
 
-    /// Takes them off the front of bytes that `encode` made; what was remembered before is forgotten.
+    /// Replaces the table with one decoded from the front of `from`, as written by `encode`.
     pub(crate) fn decode(&mut self, from: &mut &[u8]) -> Option<()> {
         (self.all, self.latest) = (BTreeMap::new(), BTreeMap::new());
         let count = u32::from_be_bytes(take(from)?);
@@ -192,7 +195,7 @@ impl Producers {
                 self.put(id, epoch, Written { sequence, count, first, last });
             }
         }
-        // They may have been more when that was written.
+        // The capacity may have been larger when the table was encoded.
         while self.all.len() > self.most {
             let (_, oldest) = self.latest.pop_first()?;
             self.all.remove(&oldest);
@@ -201,7 +204,7 @@ impl Producers {
     }
 }
 
-/// Takes so many bytes off the front.
+/// Removes and returns the first `N` bytes of `from`.
 pub(super) fn take<const N: usize>(from: &mut &[u8]) -> Option<[u8; N]> {
     let (taken, rest) = from.split_first_chunk::<N>()?;
     *from = rest;

@@ -1,5 +1,5 @@
-//! Against a list of everything that was ever written: each number once and in order, and a repetition
-//! of one of the last five batches answered with where it is.
+//! Checks producer state against a list of all written batches. Each sequence number is written
+//! once and in order, and a duplicate of one of the last five batches returns its original offsets.
 
 use super::Admission::{New, Repeated};
 use super::Refusal::{InvalidProducerEpoch, OutOfOrderSequence, UnknownProducer};
@@ -11,7 +11,7 @@ fn batch(id: i64, epoch: i16, sequence: i32, count: usize) -> Batch {
     tests::batch(count, 0, Some((id, epoch, sequence)))
 }
 
-/// Offers a batch, and writes it if it is new.
+/// Runs the sequence check on a batch and records the batch if it is new.
 fn offer(producers: &mut Producers, end: &mut i64, batch: &Batch) -> Result<Admission, Refusal> {
     let admitted = producers.admit(batch.header());
     if admitted == Ok(New) {
@@ -23,12 +23,12 @@ fn offer(producers: &mut Producers, end: &mut i64, batch: &Batch) -> Result<Admi
 }
 
 #[test]
-fn the_last_five_batches_are_known_and_no_others() {
+fn only_the_last_five_batches_are_detected_as_duplicates() {
     let mut producers = Producers::new(10, Plants::default());
     let mut end = 0;
     let mut offer = |batch: &Batch| offer(&mut producers, &mut end, batch);
     let nth = |i: i32| batch(1, 0, 2 * i, 2);
-    assert_eq!(offer(&nth(3)), Err(OutOfOrderSequence), "nobody was forgotten");
+    assert_eq!(offer(&nth(3)), Err(OutOfOrderSequence), "no producer was evicted");
     for i in 0..7 {
         assert_eq!(offer(&nth(i)), Ok(New));
         assert_eq!(offer(&nth(i)), Ok(Repeated(2 * i64::from(i), 2 * i64::from(i) + 1)));
@@ -36,7 +36,11 @@ fn the_last_five_batches_are_known_and_no_others() {
     assert_eq!(offer(&nth(1)), Err(OutOfOrderSequence));
     assert_eq!(offer(&nth(2)), Ok(Repeated(4, 5)));
     assert_eq!(offer(&nth(8)), Err(OutOfOrderSequence));
-    assert_eq!(offer(&batch(1, 0, 12, 1)), Err(OutOfOrderSequence), "of another length");
+    assert_eq!(
+        offer(&batch(1, 0, 12, 1)),
+        Err(OutOfOrderSequence),
+        "same sequence number, different length"
+    );
     assert_eq!(offer(&batch(1, 0, 13, 2)), Err(OutOfOrderSequence), "one of its records is new");
     assert_eq!(offer(&batch(1, 1, 2, 1)), Err(OutOfOrderSequence));
     assert_eq!(offer(&batch(1, 1, 0, 1)), Ok(New));
@@ -45,7 +49,7 @@ fn the_last_five_batches_are_known_and_no_others() {
 }
 
 #[test]
-fn who_may_have_been_forgotten_is_told_so() {
+fn evicted_producer_gets_unknown_producer() {
     let mut producers = Producers::new(2, Plants::default());
     let mut end = 0;
     for id in [1, 2, 3] {
@@ -56,7 +60,7 @@ fn who_may_have_been_forgotten_is_told_so() {
 }
 
 #[test]
-fn numbers_go_round() {
+fn sequence_numbers_wrap() {
     let mut producers = Producers::new(10, Plants::default());
     let mut end = 0;
     let last = batch(1, 0, i32::MAX - 1, 2).stamped(0, 0);
@@ -68,7 +72,7 @@ fn numbers_go_round() {
 }
 
 #[test]
-fn planted_producers_forget() {
+fn injected_bugs_weaken_the_sequence_check() {
     let nth = |i: i32| batch(1, 0, i, 1);
     let plants = Plants { window_of_one: true, ..Plants::default() };
     let mut producers = Producers::new(10, plants);
@@ -77,7 +81,11 @@ fn planted_producers_forget() {
         assert_eq!(offer(&mut producers, &mut end, &nth(i)), Ok(New));
     }
     assert_eq!(offer(&mut producers, &mut end, &nth(2)), Ok(Repeated(2, 2)));
-    assert_eq!(offer(&mut producers, &mut end, &nth(1)), Ok(New), "a second time");
+    assert_eq!(
+        offer(&mut producers, &mut end, &nth(1)),
+        Ok(New),
+        "the duplicate is appended again"
+    );
     let plants = Plants { producers_not_rebuilt: true, ..Plants::default() };
     let mut producers = Producers::new(10, plants);
     let mut end = 0;
@@ -86,7 +94,7 @@ fn planted_producers_forget() {
 
 proptest! {
     #[test]
-    fn each_number_is_written_once_and_in_order(
+    fn each_sequence_number_is_written_once_and_in_order(
         offers in prop::collection::vec((1i64..4, 0i32..12, 1usize..3), 0..80),
     ) {
         let mut producers = Producers::new(2, Plants::default());
@@ -98,7 +106,7 @@ proptest! {
             let known = written.entry(id).or_default();
             let next = known.last().map_or(0, |(s, n, _)| s + *n as i32);
             match admitted {
-                // Who was forgotten begins anew.
+                // An evicted producer restarts at sequence number 0.
                 Ok(New) if sequence == 0 => *known = vec![(0, count, before)],
                 Ok(New) => {
                     prop_assert_eq!(sequence, next);
@@ -123,7 +131,7 @@ proptest! {
     }
 
     #[test]
-    fn other_bytes_are_no_producers_and_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..90)) {
+    fn decoding_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..90)) {
         let _ = Producers::new(2, Plants::default()).decode(&mut &bytes[..]);
     }
 }

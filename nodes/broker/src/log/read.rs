@@ -1,7 +1,8 @@
-//! Reading: recent batches come out of memory, older ones out of the file, from the nearest mark on.
-//! What comes from a file was verified by its checksums: damage is an error and never an answer. It ends the
-//! log, so that a replica leads which can read what this one cannot, and takes the segment's index, so that
-//! the next start reads all of it. A cut that comes between has the reading begin anew.
+//! Log reads. Recent batches come from memory. Older ones are read from the segment file, starting
+//! at the nearest marker, and their checksums are verified. Corrupt data is never returned.
+//! Corruption fails the log, so that a replica with an intact copy becomes leader. It also deletes
+//! the segment's index, so that the next recovery scans the whole segment. A read restarts if a
+//! truncation happens concurrently.
 
 use std::io;
 
@@ -14,33 +15,33 @@ use super::writer::remove;
 use super::{Inner, Log};
 use crate::batch::{Batch, first_since};
 
-/// What is read of a file at once, beside what was asked for: a batch may begin so much later than its
-/// mark.
+/// Extra bytes to read beyond the requested size, because a batch may start this far after its
+/// marker.
 const BESIDE: u64 = 64 << 10;
 
-/// Where to read on.
+/// The location of the requested batches.
 enum From {
-    /// It was deleted.
+    /// The requested offset was deleted.
     Nowhere,
     Memory(Vec<Batch>),
     File(Spot),
 }
 
-/// A mark in a segment.
+/// The position in a segment file at which a read starts.
 struct Spot {
     base: i64,
     salt: u32,
-    /// The length of the segment.
+    /// The length of the segment file.
     bytes: u64,
     at: u64,
-    /// The offset behind the mark.
+    /// The offset of the first record after the marker at this position.
     offset: i64,
-    /// The log's `cuts` when that was so.
+    /// The log's `truncation_seq` when this position was looked up.
     cuts: u64,
 }
 
 impl Inner {
-    /// The batches of memory, or where to find them.
+    /// Returns the requested batches if they are cached, or else their position on disk.
     fn find(&self, from: i64, before: i64, max: u64) -> From {
         let state = self.state();
         if from < state.base {
@@ -60,7 +61,7 @@ impl Inner {
         From::File(Spot { base, salt, bytes, at, offset, cuts: state.cuts })
     }
 
-    /// The batches of a segment.
+    /// Reads and verifies batches from a segment file.
     async fn read_file(
         &self,
         file: File,
@@ -73,7 +74,7 @@ impl Inner {
         let mut gathered = Gathered::new(before, max);
         let mut next = spot.offset;
         loop {
-            // A batch for which there is no room is not read in vain.
+            // Do not read a batch that would exceed the size limit.
             if scan.length_ahead().is_some_and(|length| !gathered.fits(length)) {
                 break;
             }
@@ -100,14 +101,14 @@ impl Inner {
         Ok(gathered.batches)
     }
 
-    /// Bytes of a segment that were durable cannot be read.
+    /// Handles unreadable durable data by deleting the segment's index and failing the log.
     async fn distrust(&self, base: i64, why: &io::Error) {
         let _ = remove(&self.host.disk(), &index_file(&self.place, base)).await;
         self.fail(why);
     }
 }
 
-/// Batches that answer a request.
+/// Collects the batches for one read, within its offset and size limits.
 struct Gathered {
     batches: Vec<Batch>,
     bytes: u64,
@@ -120,12 +121,13 @@ impl Gathered {
         Gathered { batches: Vec::new(), bytes: 0, before, max }
     }
 
-    /// Whether there is room for another batch of that length.
+    /// Whether another batch of `length` bytes fits.
     fn fits(&self, length: u64) -> bool {
         self.batches.is_empty() || self.bytes.saturating_add(length) <= self.max
     }
 
-    /// Takes a batch that may be read and for which there is room; the first has room.
+    /// Adds `batch` if it is within the offset and size limits. The first batch ignores the size
+    /// limit.
     fn add(&mut self, batch: &Batch) -> bool {
         if batch.last() >= self.before || !self.fits(batch.len()) {
             return false;
@@ -137,12 +139,13 @@ impl Gathered {
 }
 
 impl Log {
-    /// The batches from the one that holds `from` on, as far as they end before `before`: up to `max`
-    /// bytes, but at least one, and none from a second segment. What is not durable yet is among them.
+    /// Reads batches that end before `before`, starting with the one that contains `from`. Returns
+    /// up to `max` bytes, but at least one batch, and reads at most one segment. Batches that are
+    /// not yet durable are included.
     ///
     /// # Errors
-    /// `NotFound` if that was deleted; `InvalidData` if the file is damaged; what the disk says. A file that
-    /// opens and cannot be read ends the log.
+    /// `NotFound` if `from` was deleted, `InvalidData` if the file is corrupt, or any disk error.
+    /// If the file opens but cannot be read, the log fails.
     pub(crate) async fn read(&self, from: i64, before: i64, max: u64) -> io::Result<Vec<Batch>> {
         loop {
             let spot = match self.inner.find(from, before, max) {
@@ -154,7 +157,7 @@ impl Log {
                 From::File(spot) => spot,
             };
             let name = log_file(&self.inner.place, spot.base);
-            // That a file does not open may be for want of descriptors.
+            // A failed open may only mean that the process is out of file descriptors.
             let opened = self.inner.host.disk().open(&name, OpenMode::Existing).await;
             let (opens, outcome) = match opened {
                 Ok(file) => (true, self.inner.read_file(file, &spot, (from, before), max).await),
@@ -177,11 +180,11 @@ impl Log {
         }
     }
 
-    /// Time stamp and offset of the first record whose time stamp, in ms since 1970, is that or a later
-    /// one.
+    /// Returns the timestamp and offset of the first record whose timestamp is at least `ms` (since
+    /// the Unix epoch).
     ///
     /// # Errors
-    /// As [`Log::read`].
+    /// The same as [`Log::read`].
     pub(crate) async fn offset_for_time(&self, ms: i64) -> io::Result<Option<(i64, i64)>> {
         let (start, mut from) = {
             let state = self.inner.state();
@@ -195,7 +198,7 @@ impl Log {
             let Some(last) = batches.last() else { return Ok(None) };
             from = last.last() + 1;
             if let Some(batch) = batches.iter().find(|batch| batch.header().max_timestamp >= ms) {
-                // A search unpacks one batch.
+                // A search decompresses only one batch.
                 let (time, offset) = first_since(batch, &self.inner.limits, ms);
                 return Ok(Some((time, offset.max(start))));
             }

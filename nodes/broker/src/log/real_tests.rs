@@ -1,5 +1,5 @@
-//! A log on a real disk and real threads: what two threads append at once is in it once and in each
-//! one's order, also after a restart, and the committer gathers what waits.
+//! Tests a log on a real disk with real threads. Concurrent appends appear exactly once and in each
+//! thread's order, also after a restart. The commit task groups queued batches.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::path::Path;
@@ -12,7 +12,7 @@ use super::*;
 
 const EACH: i32 = 300;
 
-/// Runs a task on a thread of a machine to its end.
+/// Spawns `work` on the named thread. The returned receiver yields its result.
 fn run<T: Send + 'static>(
     host: &Host,
     thread: &'static str,
@@ -25,7 +25,8 @@ fn run<T: Send + 'static>(
     rx
 }
 
-/// Opens the log, hands it to a piece of work, and closes both.
+/// Starts a host, opens the log, runs `work` and shuts both down. Returns the result and the number
+/// of commits.
 fn with_log<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     dir: &Path,
     work: impl FnOnce(Host, Log) -> F,
@@ -61,7 +62,7 @@ async fn produce(log: Log, thread: Thread, id: i64) -> Vec<i64> {
 }
 
 #[test]
-fn what_threads_append_at_once_is_there_after_a_restart() {
+fn concurrent_appends_survive_a_restart() {
     let dir = std::env::temp_dir().join(format!("wavetank-log-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
     let (offsets, commits) = with_log(&dir, |host, log| async move {

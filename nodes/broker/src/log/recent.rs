@@ -1,10 +1,10 @@
-//! The memory in which a broker keeps recent batches for who reads them soon: one budget for all of its
-//! logs. Whoever puts in more than is left has the log that holds most give up its oldest, so that no log
-//! loses anything that holds less than an equal share, and one that nobody writes to leaves its room to
-//! others. What is not in a log's file yet stays in any case, and counts.
+//! The memory budget for the cache of recent batches, shared by all of a broker's logs. When an
+//! append exceeds the budget, the log that caches the most evicts its oldest batches. A log that
+//! holds less than an equal share therefore loses nothing, and an idle log yields its space to
+//! others. Batches that are not yet written are never evicted, but count towards the budget.
 //!
-//! Nobody holds the lock of the budget while he asks a log for anything, and a log may take it while it holds
-//! its own.
+//! Lock order: a log may take the budget's lock while it holds its own. The budget's lock is never
+//! held during a call into a log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -13,12 +13,13 @@ use host::Mutex;
 
 use crate::config::Own;
 
-/// How many logs are asked for room at a time. Those that hold most may have nothing that is in a file.
+/// The maximum number of logs to evict from per pass. The largest caches may hold only unwritten
+/// batches.
 const ASKED: usize = 8;
 
-/// Somebody who holds recent batches.
+/// A log whose cached batches can be evicted.
 pub(super) trait Holder: Send + Sync {
-    /// Gives up old batches that can be read elsewhere, of so many bytes if there are.
+    /// Evicts up to about `bytes` bytes of the oldest batches that can be read from disk.
     fn give_up(&self, bytes: u64);
 }
 
@@ -27,18 +28,18 @@ struct State {
     next: u64,
     held: u64,
     holders: BTreeMap<u64, (u64, Weak<dyn Holder>)>,
-    /// By what they hold.
+    /// Pairs of cached bytes and log id, ordered by size.
     order: BTreeSet<(u64, u64)>,
 }
 
-/// The budget of all logs. Clones share it.
+/// The batch cache budget of all of a broker's logs. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Recent {
     most: u64,
     state: Arc<Mutex<State>>,
 }
 
-/// What one log holds; given back when it is dropped.
+/// One log's usage of the cache budget. It is released on drop.
 pub(super) struct Share {
     number: u64,
     held: u64,
@@ -46,12 +47,12 @@ pub(super) struct Share {
 }
 
 impl Recent {
-    /// As configured.
+    /// Creates a budget of `recent_max` bytes.
     pub(crate) fn of(own: &Own) -> Recent {
         Recent { most: own.recent_max.0, state: Arc::default() }
     }
 
-    /// The share of another log, which holds nothing yet.
+    /// Registers a log, initially with no cached bytes.
     pub(super) fn share(&self, holder: Weak<dyn Holder>) -> Share {
         let mut state = self.state.lock();
         state.next += 1;
@@ -60,7 +61,8 @@ impl Recent {
         Share { number, held: 0, of: self.clone() }
     }
 
-    /// Has those who hold most give up what is too much. Whoever calls this holds no lock of a log.
+    /// Evicts the excess from the logs that cache the most. The caller must not hold any log's
+    /// lock.
     pub(super) fn balance(&self) {
         let mut below = (u64::MAX, u64::MAX);
         for _ in 0..ASKED {
@@ -80,12 +82,12 @@ impl Recent {
 }
 
 impl Share {
-    /// The budget of which it is.
+    /// The budget that this usage counts towards.
     pub(super) fn budget(&self) -> &Recent {
         &self.of
     }
 
-    /// The log holds so many bytes now. True if there may be too many in all.
+    /// Sets the log's cached bytes. Returns true if the total exceeds the budget.
     pub(super) fn set(&mut self, bytes: u64) -> bool {
         let mut state = self.of.state.lock();
         state.order.remove(&(self.held, self.number));
@@ -109,7 +111,7 @@ impl Drop for Share {
 mod tests {
     use super::*;
 
-    /// A log that gives up whatever is asked of it, but for what is not in its file yet.
+    /// A mock log that evicts on request, except for its unwritten bytes.
     struct Log {
         held: Mutex<(u64, Option<Share>)>,
         unwritten: u64,
@@ -149,16 +151,16 @@ mod tests {
     }
 
     #[test]
-    fn one_budget_is_shared_by_who_uses_it() {
+    fn budget_is_shared_among_active_logs() {
         let own = Own { recent_max: host::unit::Size(1200), ..Own::default() };
         let recent = Recent::of(&own);
         let logs: Vec<_> = (0..4).map(|_| Log::open(&recent, 0)).collect();
         let held = || logs.iter().map(|log| log.held()).collect::<Vec<_>>();
         (0..20).for_each(|_| logs[0].push(&recent, 100));
-        assert_eq!(held(), [1200, 0, 0, 0], "all of it while nobody else wants any");
+        assert_eq!(held(), [1200, 0, 0, 0], "a lone writer gets the whole budget");
         logs[1].push(&recent, 100);
         (0..20).for_each(|_| logs[2].push(&recent, 100));
-        assert_eq!(held(), [600, 100, 500, 0], "who has less than a share loses nothing");
+        assert_eq!(held(), [600, 100, 500, 0], "a log below its fair share loses nothing");
         (0..20).for_each(|_| logs.iter().for_each(|log| log.push(&recent, 10)));
         assert!(held().iter().sum::<u64>() <= 1200 && held()[1] == 300, "{:?}", held());
 
@@ -169,6 +171,6 @@ mod tests {
         let other = Log::open(&recent, 0);
         stuck.push(&recent, 5000);
         other.push(&recent, 100);
-        assert_eq!((stuck.held(), other.held()), (5000, 0), "what is nowhere else stays");
+        assert_eq!((stuck.held(), other.held()), (5000, 0), "unwritten batches are never evicted");
     }
 }

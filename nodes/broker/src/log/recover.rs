@@ -1,11 +1,11 @@
-//! What a log's files say at a start. Segments before the last are taken by their index; the last one,
-//! and any whose index does not fit, is read batch by batch. What a power loss left of an append that
-//! no sync had covered is cut off the end, and so is a damaged last commit that no mark vouches for yet,
-//! which looks the same. Anything else that does not read was durable once: then the log is not opened, for
-//! to cut it would be to forget what was acknowledged.
+//! Log recovery at startup. Closed segments are loaded from their indexes. The last segment, and
+//! any segment whose index does not match, is scanned batch by batch. A torn write that no fsync
+//! covered is truncated. So is a corrupt last commit that no marker confirms yet, because it looks
+//! the same. Any other unreadable data was once durable. Recovery then fails, because truncating
+//! would lose acknowledged records.
 //!
-//! What the page cache holds after a process crash need not be durable, so the last segment goes through
-//! `File::make_durable`, which never overwrites bytes that an fsync acknowledged.
+//! After a process crash, data in the page cache may not be durable. The last segment therefore
+//! goes through `File::make_durable`, which never overwrites bytes that an fsync acknowledged.
 
 use std::io;
 
@@ -21,50 +21,51 @@ use super::start::{Start, drop_segments, start_file};
 use super::writer::{LOG, Open, Writer, write_index};
 use crate::place::Place;
 
-/// What is known of a log by reading it.
+/// The leader epochs and producer state rebuilt by reading a log.
 pub(crate) struct Replay {
     place: Place,
     pub(crate) epochs: Epochs,
     pub(crate) producers: Producers,
-    /// Batches that were read.
+    /// The number of batches read.
     pub(crate) read: u64,
-    /// Bytes that were read and not charged yet.
+    /// Bytes read whose CPU cost has not been charged yet.
     owed: u64,
 }
 
-/// A log as its files are.
+/// The state of a log after recovery.
 pub(crate) struct Recovered {
     pub(crate) writer: Writer,
     pub(crate) start: Start,
     pub(crate) segments: Vec<Segment>,
     pub(crate) replay: Replay,
-    /// Bytes that were cut off.
+    /// The number of bytes truncated as a torn write.
     pub(crate) torn: u64,
 }
 
-/// How far a segment could be read.
+/// The result of replaying one segment.
 pub(crate) struct Reading {
     pub(crate) segment: Segment,
-    /// The stamps since its last mark.
+    /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
     pub(crate) stamps: u32,
-    /// So many bytes are known to be durable.
+    /// The number of bytes known to be durable.
     durable: u64,
-    /// Why the rest is nothing, if there is a rest.
+    /// The reason that the rest of the file is invalid, if replay stopped at invalid data.
     pub(crate) bad: Option<&'static str>,
 }
 
-/// The error of a log that cannot be what it was.
+/// Builds the error for a segment that is corrupt at byte `at`.
 pub(crate) fn damaged(place: &Place, base: i64, at: u64, why: &str) -> io::Error {
     let text = format!("{} is damaged at byte {at}: {why}", log_file(place, base));
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// The error of something whole that this version cannot read.
+/// Builds the error for an intact frame that this version cannot interpret.
 pub(crate) fn strange(place: &Place, base: i64, at: u64) -> io::Error {
     foreign(format!("what is at byte {at} of {}", log_file(place, base)))
 }
 
-/// The error of a mark that sums up other offsets or epochs than there are.
+/// Builds the error for a marker whose checksum does not match the preceding batches' offsets and
+/// epochs.
 pub(crate) fn restamped(place: &Place, base: i64, at: u64) -> io::Error {
     damaged(place, base, at, "a batch before it has another offset or epoch than it had")
 }
@@ -74,7 +75,7 @@ impl Replay {
         Replay { place: place.clone(), epochs: Epochs::default(), producers, read: 0, owed: 0 }
     }
 
-    /// Charges for what was read.
+    /// Adds `bytes` to the uncharged total, and charges its CPU cost once it reaches `threshold`.
     async fn charge(&mut self, thread: &Thread, bytes: u64, least: u64) {
         self.owed += bytes;
         if self.owed >= least {
@@ -83,7 +84,7 @@ impl Replay {
         }
     }
 
-    /// Reads a segment up to the first batch that holds `end` or a later offset.
+    /// Replays a segment, stopping before the first batch that contains `end` or a later offset.
     pub(crate) async fn segment(
         &mut self,
         thread: &Thread,
@@ -138,7 +139,7 @@ impl Replay {
     }
 }
 
-/// Opens a segment's file and reads its head.
+/// Opens a segment file and validates its header.
 pub(crate) async fn open_segment(
     disk: &Disk,
     place: &Place,
@@ -159,8 +160,8 @@ pub(crate) async fn open_segment(
     Ok((file, Segment::new(base, head.salt), len))
 }
 
-/// Where the log begins, and the first offsets of its segments, ascending. Those from before the beginning
-/// were to be dropped, and are.
+/// Returns the log's start state and the base offsets of its segments in ascending order. Finishes
+/// deleting any segments that precede the start.
 async fn bases(disk: &Disk, place: &Place, names: Vec<String>) -> io::Result<(Start, Vec<i64>)> {
     let folder = folder(place);
     let mut start = Start::default();
@@ -183,7 +184,7 @@ async fn bases(disk: &Disk, place: &Place, names: Vec<String>) -> io::Result<(St
     Ok((start, kept))
 }
 
-/// A segment by its index, if that fits.
+/// Loads a segment from its index. Returns `None` if the index is missing or does not match.
 async fn by_index(
     disk: &Disk,
     place: &Place,
@@ -205,7 +206,7 @@ async fn by_index(
     Ok(found)
 }
 
-/// A segment before the last: by its index, or read and its index made again.
+/// Loads a closed segment from its index, or else scans the segment and rebuilds the index.
 pub(crate) async fn closed_segment(
     disk: &Disk,
     thread: &Thread,
@@ -227,7 +228,7 @@ pub(crate) async fn closed_segment(
     Ok(segment)
 }
 
-/// Makes the last segment durable, of which the first `known` bytes are.
+/// Makes the last segment durable. Its first `known` bytes already are.
 async fn make_durable(file: &File, place: &Place, segment: &Segment, known: u64) -> io::Result<()> {
     let tail = file.read_at(known, segment.bytes - known).await?;
     file.make_durable(LOG, known, &tail).await?;
@@ -247,7 +248,7 @@ async fn make_durable(file: &File, place: &Place, segment: &Segment, known: u64)
     }
 }
 
-/// Reads the log of a partition. Needs no room on the disk.
+/// Recovers a partition's log. Works on a full disk.
 pub(crate) async fn recover(
     disk: &Disk,
     thread: &Thread,
@@ -266,8 +267,8 @@ pub(crate) async fn recover(
     let Some((last, closed)) = bases.split_last() else {
         let base = start.base;
         if moved {
-            // That it begins there, and that its segments are gone, may be known to the process that died
-            // alone.
+            // The crashed process may not have fsynced the new start file or the deletion of the
+            // segments.
             disk.sync_dir().await?;
         }
         let start = start.within(base, disk, place).await?;
@@ -299,7 +300,8 @@ pub(crate) async fn recover(
         torn = len - at;
         file.truncate(at).await?;
     }
-    // Where a mark knew of more than there is, all of it was read.
+    // A marker may report more durable bytes than the segment has, so clamp to the bytes that were
+    // read.
     let end = segment.bytes;
     let known = durable.min(segment.bytes);
     make_durable(&file, place, &segment, known).await?;

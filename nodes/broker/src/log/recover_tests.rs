@@ -1,6 +1,5 @@
-//! What a start makes of files that are not as they were left: a torn end is cut, damage of what was
-//! durable is refused or noticed by who reads it, an index is made again, and a file of another log is
-//! no log.
+//! Tests recovery from modified files. A torn tail is truncated, and corruption of durable data is
+//! detected at startup or on read. A bad index is rebuilt, and another log's file is rejected.
 
 use super::segment::{index_file, log_file};
 use proptest::prelude::*;
@@ -9,7 +8,8 @@ use super::tests::{Bench, batch, fresh, place, settings, small, timed};
 use super::*;
 use test_machine::{TestMachine, at_once};
 
-/// A log of several commits in one segment, and the file.
+/// Writes several commits to one segment. Returns the host, the segment's file name and the
+/// batches.
 fn commits(own: &Own) -> (TestMachine, String, Vec<Batch>) {
     let (machine, mut bench) = fresh(own);
     for i in 0..4 {
@@ -27,9 +27,9 @@ fn long() -> Own {
 }
 
 proptest! {
-    /// Whatever stands behind a good beginning, a start refuses it or finds that beginning in it.
+    /// Whatever follows a valid prefix, recovery either fails or keeps that prefix.
     #[test]
-    fn other_bytes_do_no_harm(
+    fn garbage_after_a_valid_prefix_is_rejected_or_truncated(
         cut in 0usize..1100, tail in prop::collection::vec(any::<u8>(), 0..400), copied in 0usize..1100,
     ) {
         let (machine, name, all) = commits(&long());
@@ -53,7 +53,8 @@ proptest! {
     }
 }
 
-/// The machine with one byte of that file changed, and the file's bytes.
+/// Returns a copy of the host with `bits` flipped in one byte of the file `name`, and the new file
+/// contents.
 fn bent(machine: &TestMachine, name: &str, at: usize, bits: u8) -> (TestMachine, Vec<u8>) {
     let bent = machine.after(false);
     let mut bytes = machine.files()[name].clone();
@@ -63,10 +64,10 @@ fn bent(machine: &TestMachine, name: &str, at: usize, bits: u8) -> (TestMachine,
 }
 
 #[test]
-fn a_torn_end_is_cut_wherever_it_is() {
+fn torn_tail_is_truncated_at_any_position() {
     let (machine, name, all) = commits(&long());
     let file = machine.files()[&name].clone();
-    // What the last commit wrote, whose durability no mark knows of.
+    // The start of the last commit, which no marker confirms as durable.
     let last = file.len() - 48 - all[6..].iter().map(|b| b.len() as usize).sum::<usize>();
     for len in last..=file.len() {
         for garbage in [false, true] {
@@ -95,11 +96,11 @@ fn a_torn_end_is_cut_wherever_it_is() {
 }
 
 #[test]
-fn what_another_version_wrote_is_refused_by_name_and_left_as_it_is() {
+fn unknown_frame_kind_is_reported_and_left_unchanged() {
     let (machine, name, all) = commits(&long());
     let file = machine.files()[&name].clone();
     let salt = frame::Head::decode(&file).unwrap().salt;
-    // A mark stands before each commit; of the last one no other knows.
+    // A marker precedes each commit. No later marker confirms the last one.
     let last = file.len() - 48 - all[6..].iter().map(|b| b.len() as usize).sum::<usize>();
     for (at, salt) in [(0, 0), (last, salt)] {
         let later = machine.after(false);
@@ -109,7 +110,7 @@ fn what_another_version_wrote_is_refused_by_name_and_left_as_it_is() {
         let crc = crc32c::crc32c_append(crc32c::crc32c_append(salt, &frame[..12]), &frame[16..]);
         frame[12..16].copy_from_slice(&crc.to_be_bytes());
         later.put(&name, &bytes);
-        let why = Bench::open(&later, &long()).err().expect("refused").to_string();
+        let why = Bench::open(&later, &long()).err().expect("recovery fails").to_string();
         let named = format!("what is at byte {at} of {name}: another version of the program");
         assert!(why.starts_with(&named), "{why}");
         assert_eq!(later.files()[&name], bytes);
@@ -117,7 +118,7 @@ fn what_another_version_wrote_is_refused_by_name_and_left_as_it_is() {
 }
 
 #[test]
-fn no_flipped_bit_goes_unnoticed() {
+fn flipped_bits_in_confirmed_data_are_detected() {
     let (machine, name, all) = commits(&long());
     let file = machine.files()[&name].clone();
     let sealed = file.len() - 48 - all[6].len() as usize - all[7].len() as usize;
@@ -127,7 +128,7 @@ fn no_flipped_bit_goes_unnoticed() {
         match Bench::open(&bent, &long()) {
             Err(error) => {
                 assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
-                assert_eq!(bent.files()[&name], bytes, "what is refused is left as it is");
+                assert_eq!(bent.files()[&name], bytes, "a rejected file is left unchanged");
                 refused += 1;
             }
             Ok(bench) => {
@@ -135,7 +136,7 @@ fn no_flipped_bit_goes_unnoticed() {
                 let found = bench.all(1).unwrap();
                 let same = found.iter().zip(&all).take_while(|(a, b)| a == b).count();
                 assert!(found.len() >= 6);
-                // The epochs of the last commit are not summed up by a mark yet.
+                // No marker covers the leader epochs of the last commit yet.
                 let batches = [sealed + 48, sealed + 48 + all[6].len() as usize];
                 let is_epoch = batches.iter().any(|b| (b + 12..b + 16).contains(&at));
                 assert!(same == found.len() || is_epoch, "byte {at}");
@@ -146,7 +147,7 @@ fn no_flipped_bit_goes_unnoticed() {
 }
 
 #[test]
-fn a_log_that_has_rested_takes_no_damage_for_a_torn_end() {
+fn idle_marker_distinguishes_corruption_from_a_torn_tail() {
     let (machine, mut bench) = fresh(&long());
     assert!(!bench.writer.owes_mark());
     for i in 0..3 {
@@ -173,12 +174,12 @@ fn a_log_that_has_rested_takes_no_damage_for_a_torn_end() {
         }
     }
     let again = Bench::open(&machine.after(false), &long()).unwrap();
-    assert!(!again.writer.owes_mark(), "or every start would add one");
+    assert!(!again.writer.owes_mark(), "a restart must not add another marker");
     assert_eq!(again.all(1).unwrap(), all);
 }
 
 #[test]
-fn an_index_is_made_again_if_it_is_gone_or_does_not_fit() {
+fn missing_or_mismatched_index_is_rebuilt() {
     let (machine, mut bench) = fresh(&small());
     for i in 0..40 {
         bench.append(i / 9, &batch(1, 300, Some((i64::from(i) % 3, 0, i / 3)))).unwrap();
@@ -216,7 +217,7 @@ fn an_index_is_made_again_if_it_is_gone_or_does_not_fit() {
 }
 
 #[test]
-fn damage_of_an_old_segment_is_noticed_by_who_reads_it_and_then_at_every_start() {
+fn corrupt_closed_segment_is_detected_on_read_and_at_later_starts() {
     let (machine, mut bench) = fresh(&small());
     for i in 0..24 {
         bench.append(0, &batch(1, 400, Some((1, 0, i)))).unwrap();
@@ -248,13 +249,13 @@ fn damage_of_an_old_segment_is_noticed_by_who_reads_it_and_then_at_every_start()
         let failed = Progress::Failed(ErrorKind::InvalidData);
         assert_eq!(bench.told.lock().contains(&failed), noticed, "{at}");
         assert_eq!(Bench::open(&bent.after(false), &small()).is_err(), noticed, "{at}");
-        // To cut it one has to read it.
+        // Truncation has to read the segment.
         assert!(bench.truncate(second + 1).unwrap().is_err() || at > 300);
     }
 }
 
 #[test]
-fn a_segment_that_is_missing_or_belongs_to_another_log_is_refused() {
+fn missing_or_foreign_segment_is_rejected() {
     let (machine, mut bench) = fresh(&small());
     for _ in 0..30 {
         bench.append(0, &batch(1, 400, None)).unwrap();
@@ -286,7 +287,7 @@ fn a_segment_that_is_missing_or_belongs_to_another_log_is_refused() {
     let named = TestMachine::new();
     named.put("log/t-0/7.log", b"");
     assert_eq!(kind(&named), Some(io::ErrorKind::InvalidData));
-    // What was begun has no name yet, and another partition's files are not this one's.
+    // Recovery ignores an unfinished segment's temporary file and another partition's files.
     let begun = machine.after(false);
     begun.put("log/t-0/begun", b"half");
     begun.put("log/t-01/00000000000000000000.log", b"x");
@@ -298,7 +299,7 @@ fn at_once_remove(machine: &TestMachine, name: &str) {
 }
 
 #[test]
-fn bytes_that_a_client_chose_are_no_mark() {
+fn client_payload_cannot_forge_a_marker() {
     let (machine, mut bench) = fresh(&Own::default());
     bench.append(0, &batch(1, 10, None)).unwrap();
     bench.commit();
@@ -306,7 +307,8 @@ fn bytes_that_a_client_chose_are_no_mark() {
         let state = bench.log.inner.state();
         (state.segments[0].bytes, state.segments[0].salt)
     };
-    // A value that looks like marks that know all before them to be durable, wherever it comes to lie.
+    // A record value that imitates markers, at their expected file positions, which declare earlier
+    // data durable.
     let forged = |salt: u32| {
         let mut value = Vec::new();
         for i in 0..20 {
@@ -330,13 +332,13 @@ fn bytes_that_a_client_chose_are_no_mark() {
         let name = log_file(&place(), 0);
         let whole = machine.files()[&name].clone();
         machine.put(&name, &whole[..whole.len() - 1]);
-        // Who knows the salt could do it, which shows that the test tries the right places.
+        // Forgery works with the real salt, which shows that the test uses the right positions.
         assert_eq!(Bench::open(&machine, &Own::default()).is_err(), refused);
     }
 }
 
 #[test]
-fn the_last_segment_alone_is_read_and_charged() {
+fn only_the_last_segment_is_scanned_and_charged() {
     let (machine, mut bench) = fresh(&small());
     for _ in 0..60 {
         bench.append(0, &batch(1, 300, None)).unwrap();

@@ -1,7 +1,7 @@
-//! Reads a segment front to back: batches, whose checksums are verified, and marks, whose sums of
-//! stamps are. It says where something is that is neither; what that means is the reader's to judge.
-//! The file is read in pieces of a megabyte, or of a batch where one is longer; nothing is allocated
-//! beyond what the file has.
+//! Scans a segment from start to end. It verifies the checksum of each batch and the stamp checksum
+//! in each marker. Invalid data is reported with its position, and the caller decides how to handle
+//! it. The file is read in chunks of 1 MiB, or of one batch if that is larger. No allocation
+//! exceeds the file's size.
 
 use std::io;
 
@@ -11,75 +11,77 @@ use host::File;
 use super::frame::{FORMAT, FRAME, Mark, PREFIX, is_foreign, stamp};
 use crate::batch::{self, Batch};
 
-/// Bytes that are read at once.
+/// The default number of bytes per read.
 pub(crate) const PIECE: u64 = 1 << 20;
 
-/// What stands at a position.
+/// The item at the scanner's position in a segment file.
 pub(crate) enum Found {
-    /// A batch.
+    /// A valid batch.
     Batch(Batch),
-    /// A mark.
+    /// A valid marker.
     Mark(Mark),
-    /// Nothing: here the file ends.
+    /// The end of the file.
     End,
-    /// Something else, and why it is neither.
+    /// Neither a valid batch nor a valid marker, with the reason.
     Bad(&'static str),
-    /// Something whole that another version wrote.
+    /// An intact frame that another version of the broker wrote.
     Foreign,
-    /// A mark that does not fit the batches before it, whose own checksums are good: no torn write does
-    /// that.
+    /// A marker whose stamp checksum does not match the preceding valid batches. A torn write
+    /// cannot cause this.
     Damage,
 }
 
-/// A reader of a segment.
+/// A sequential reader of a segment file.
 pub(crate) struct Scan {
     file: File,
     salt: u32,
-    /// Where the next batch or mark begins.
+    /// The file position of the next batch or marker.
     at: u64,
-    /// Where to end.
+    /// The file position at which the scan stops.
     to: u64,
     piece: u64,
-    /// The bytes from `at` on, as far as they are read.
+    /// The bytes read ahead from `position`.
     ahead: Bytes,
-    /// The stamps since the last mark, if reading began before them.
+    /// The stamp checksum since the last marker, or `None` if the scan did not see all of those
+    /// batches.
     stamps: Option<u32>,
 }
 
-/// How long the batch is that begins with these bytes.
+/// Returns the total length of the batch at the start of `bytes`.
 fn length(bytes: &[u8]) -> u64 {
     u64::from(u32::from_be_bytes(batch::part(bytes, 8))) + 12
 }
 
 impl Scan {
-    /// Reads from a mark, or from behind the head, up to `to`.
+    /// Creates a scanner from position `at`, which is at a marker or after the segment header, up
+    /// to `to`.
     pub(crate) fn new(file: File, salt: u32, at: u64, to: u64) -> Scan {
         let stamps = (at == FRAME as u64).then_some(0);
         Scan { file, salt, at, to, piece: PIECE, ahead: Bytes::new(), stamps }
     }
 
-    /// Reads so many bytes at once.
+    /// Sets the number of bytes per read.
     pub(crate) fn by(self, piece: u64) -> Scan {
         Scan { piece: piece.clamp(FRAME as u64, PIECE), ..self }
     }
 
-    /// Where the next batch or mark begins.
+    /// The file position of the next batch or marker.
     pub(crate) fn at(&self) -> u64 {
         self.at
     }
 
-    /// The stamps of the batches since the last mark.
+    /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
     pub(crate) fn stamps(&self) -> u32 {
         self.stamps.unwrap_or(0)
     }
 
-    /// How long the next batch is, if that is known without reading on.
+    /// Returns the length of the next batch, if its prefix is already buffered.
     pub(crate) fn length_ahead(&self) -> Option<u64> {
         let is_batch = self.ahead.get(PREFIX - 1).is_some_and(|format| *format != FORMAT);
         is_batch.then(|| length(&self.ahead))
     }
 
-    /// Reads ahead until there are so many bytes; false if there are not so many.
+    /// Buffers at least `count` bytes. Returns false if fewer remain.
     async fn have(&mut self, count: u64) -> io::Result<bool> {
         if count <= self.ahead.len() as u64 {
             return Ok(true);
@@ -94,10 +96,11 @@ impl Scan {
 
     fn pass(&mut self, bytes: u64) {
         self.at += bytes;
-        self.ahead = self.ahead.slice(usize::try_from(bytes).expect("is in memory")..);
+        self.ahead =
+            self.ahead.slice(usize::try_from(bytes).expect("a buffered length fits in usize")..);
     }
 
-    /// What comes next. What is no batch and no mark stays where it is.
+    /// Returns the next item. The position advances only past a valid batch or marker.
     pub(crate) async fn next(&mut self) -> io::Result<Found> {
         if self.at == self.to {
             return Ok(Found::End);
@@ -136,7 +139,7 @@ impl Scan {
     }
 }
 
-/// Whether what is bad at `from` was durable once: whether a mark follows that says so.
+/// Returns whether a later marker confirms that the invalid data at `from` was once durable.
 pub(crate) async fn was_durable(file: &File, salt: u32, from: u64, len: u64) -> io::Result<bool> {
     let mut at = from;
     while at + FRAME as u64 <= len {

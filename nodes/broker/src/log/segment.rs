@@ -1,77 +1,78 @@
-//! A segment as memory and its index file know it: which offsets it holds, and for every so many bytes
-//! where a mark stands, with the offset behind it and the latest time stamp before it. The file that is
-//! appended to has its index in memory only. When a segment is left, its index is written beside it,
-//! together with the epochs that begin in it and the producers at its end, under one checksum: so the
-//! next start reads one segment, the last. An index that is missing or does not fit its segment is made
-//! again out of the segment.
+//! Segment metadata and its index file. The sparse index holds one marker position per
+//! `index_interval` bytes, with the next offset and the largest timestamp before it. The active
+//! segment's index is only in memory. When a segment is closed, its index is written next to it
+//! under one checksum, with the leader epochs that start in it and the producer state at its end.
+//! Recovery therefore scans only the last segment. A missing or mismatched index is rebuilt from
+//! the segment.
 
 use super::epochs::Epochs;
 use super::producers::{Producers, take};
 use crate::batch::Batch;
 use crate::place::Place;
 
-/// Where a mark stands.
+/// An index entry, which points to a marker in the segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// The offset of the record behind it.
+    /// The offset of the first record after the marker.
     pub(crate) offset: i64,
-    /// Its position.
+    /// The marker's byte position in the file.
     pub(crate) at: u64,
-    /// The latest time stamp of the segment before it, in ms since 1970.
+    /// The largest timestamp in the segment before the marker, in ms since the Unix epoch.
     pub(crate) latest: i64,
 }
 
-/// A segment.
+/// The metadata and sparse index of one segment file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Segment {
-    /// Its first offset.
+    /// The offset of the segment's first record.
     pub(crate) base: i64,
-    /// The offset behind its last record.
+    /// The offset after the segment's last record.
     pub(crate) end: i64,
-    /// The length of its file.
+    /// The length of the segment file.
     pub(crate) bytes: u64,
-    /// Its latest time stamp, in ms since 1970.
+    /// The largest record timestamp, in ms since the Unix epoch.
     pub(crate) latest: i64,
-    /// What the checksums of its marks begin with.
+    /// The random seed for the checksums of the segment's markers.
     pub(crate) salt: u32,
-    /// Ascending.
+    /// The index entries, in ascending order.
     pub(crate) entries: Vec<Entry>,
 }
 
-/// The folder of a partition's log.
+/// Returns the directory of a partition's log.
 pub(crate) fn folder(place: &Place) -> String {
     format!("log/{place}/")
 }
 
-/// The file that becomes the next segment.
+/// Returns the temporary path of a new segment, before it is renamed.
 pub(crate) fn begun_file(place: &Place) -> String {
     format!("log/{place}/begun")
 }
 
-/// The file of the segment with that first offset.
+/// Returns the path of the segment with base offset `base`.
 pub(crate) fn log_file(place: &Place, base: i64) -> String {
     format!("log/{place}/{base:020}.log")
 }
 
-/// Its index.
+/// Returns the path of the index for the segment with base offset `base`.
 pub(crate) fn index_file(place: &Place, base: i64) -> String {
     format!("log/{place}/{base:020}.index")
 }
 
-/// Tells the logs of partitions apart.
+/// Returns a checksum of the partition's name, which identifies its log.
 pub(crate) fn place_sum(place: &Place) -> u32 {
     crc32c::crc32c(place.to_string().as_bytes())
 }
 
 impl Segment {
-    /// One that holds its head alone.
+    /// Creates an empty segment, which holds only its header.
     pub(crate) fn new(base: i64, salt: u32) -> Segment {
         let bytes = super::frame::FRAME as u64;
         let latest = i64::MIN;
         Segment { base, end: base, bytes, latest, salt, entries: Vec::new() }
     }
 
-    /// A mark was written at the end.
+    /// Accounts for an appended marker, and indexes it if `interval` bytes have passed since the
+    /// last entry.
     pub(crate) fn mark(&mut self, interval: u64) {
         let offset = self.end;
         let at = self.bytes;
@@ -82,28 +83,29 @@ impl Segment {
         }
     }
 
-    /// A batch was written at the end.
+    /// Accounts for an appended batch.
     pub(crate) fn batch(&mut self, batch: &Batch) {
         self.end = batch.last() + 1;
         self.bytes += batch.len();
         self.latest = self.latest.max(batch.header().max_timestamp);
     }
 
-    /// Where to begin to read for that offset, at a mark or behind the head, and the offset that is
-    /// there.
+    /// Returns the record offset and file position from which to scan for `offset`. The position is
+    /// at a marker or after the segment header.
     pub(crate) fn seek(&self, offset: i64) -> (i64, u64) {
         let after = self.entries.partition_point(|entry| entry.offset <= offset);
         let entry = after.checked_sub(1).map(|i| self.entries[i]);
         entry.map_or((self.base, super::frame::FRAME as u64), |entry| (entry.offset, entry.at))
     }
 
-    /// From which offset on to look for the first record of that time or later, if there is one.
+    /// Returns the offset from which to search for the first record with a timestamp of at least
+    /// `ms`.
     pub(crate) fn seek_time(&self, ms: i64) -> i64 {
         let after = self.entries.partition_point(|entry| entry.latest < ms);
         after.checked_sub(1).map_or(self.base, |i| self.entries[i].offset)
     }
 
-    /// What it is known to hold before the mark from which to read for that offset.
+    /// Rewinds the metadata to just before the marker from which a scan for `offset` starts.
     pub(crate) fn cut_before(&mut self, offset: i64) {
         let keep = self.entries.partition_point(|entry| entry.offset <= offset);
         let at = keep.checked_sub(1).map(|i| self.entries[i]);
@@ -114,8 +116,8 @@ impl Segment {
         (self.end, self.bytes, self.latest) = (end, bytes, latest);
     }
 
-    /// The index file: a checksum over what follows it; salt, offsets, length, time; entries; epochs;
-    /// producers.
+    /// Encodes the index file: a checksum of the rest, salt, offsets, length, largest timestamp,
+    /// entries, epochs and producers.
     pub(crate) fn encode(&self, epochs: &[(i32, i64)], producers: &[u8]) -> Vec<u8> {
         let mut out = vec![0; 4];
         out.extend_from_slice(&self.salt.to_be_bytes());
@@ -140,8 +142,8 @@ impl Segment {
         out
     }
 
-    /// Reads an index file, and adds what it says of epochs and producers; `None` if it is not whole,
-    /// and then nothing is added.
+    /// Decodes an index file and applies it to `epochs` and `producers`. Returns `None`, and
+    /// applies nothing, if the file is truncated or corrupt.
     pub(crate) fn decode(
         bytes: &[u8],
         epochs: &mut Epochs,

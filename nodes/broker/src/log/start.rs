@@ -1,11 +1,12 @@
-//! The beginning of a log that is not 0: a small file beside the segments says from which offset on records
-//! count, at which offset the first segment begins, and what was known there of epochs and producers, for
-//! the segments that said it are gone. The file is written anew and renamed, and only then do segments go: a
-//! start that finds some from before that drops them. So nothing that was deleted comes back, whenever the
-//! power fails. A log without that file begins at 0.
+//! The log start offset. A small `start` file next to the segments stores the log start offset and
+//! the first segment's base offset. It also stores the leader epoch and producer state at that
+//! base, because the segments that held them are deleted. The file is replaced by a rename before
+//! any segment is deleted, and recovery deletes leftover older segments. Deleted records therefore
+//! never reappear after a power loss. A log without this file starts at 0.
 //!
-//! A follower that its leader is too far ahead of begins anew where the leader's files begin. Of producers
-//! from before it knows nothing then, and says so to those that it does not know.
+//! A follower that is too far behind resets its log to the base offset of the leader's first
+//! segment. It then has no state for earlier producers, and responds to them with "unknown
+//! producer".
 
 use std::io;
 
@@ -23,30 +24,30 @@ use super::{Inner, Log};
 use crate::event::BrokerEvent;
 use crate::place::Place;
 
-/// The format of the file.
+/// The format version of the `start` file.
 const VERSION: u8 = 1;
 
-/// Where a log begins, and what was known there.
+/// The contents of the `start` file: the log start offset and the state at the first segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Start {
-    /// The first offset that counts.
+    /// The log start offset.
     pub(crate) first: i64,
-    /// The first offset of the first segment.
+    /// The base offset of the first segment.
     pub(crate) base: i64,
-    /// The epoch of the record before that, and where it begins.
+    /// The leader epoch of the record before `base`, and that epoch's start offset.
     epoch: Option<(i32, i64)>,
-    /// Whether there may have been producers of which nothing is known.
+    /// Whether earlier producers may be missing from `producers`.
     blank: bool,
-    /// The others.
+    /// The encoded producer state at `base`.
     producers: Vec<u8>,
 }
 
-/// The file.
+/// Returns the path of the `start` file.
 pub(super) fn start_file(place: &Place) -> String {
     folder(place) + "start"
 }
 
-/// Its name while it is written.
+/// Returns the temporary path of the `start` file while it is written.
 fn begun_start_file(place: &Place) -> String {
     start_file(place) + ".begun"
 }
@@ -56,19 +57,20 @@ fn damaged(place: &Place) -> io::Error {
 }
 
 impl Start {
-    /// What is known where the reading of segments has come to `base`.
+    /// Captures the state of a replay that has reached `base`.
     fn after(replay: &Replay, first: i64, base: i64) -> Start {
         let epoch = replay.epochs.latest();
         let blank = replay.producers.blank;
         Start { first, base, epoch, blank, producers: replay.producers.encode() }
     }
 
-    /// A log that begins there with nothing.
+    /// Returns the start state of an empty log that starts at `base`.
     fn anew(base: i64) -> Start {
         Start { first: base, base, blank: base > 0, ..Start::default() }
     }
 
-    /// The same of a log that ends there: what comes behind a lost end is something else, and counts.
+    /// Lowers the log start offset to `end` if it is higher, and saves it. Records appended after a
+    /// lost tail are new and must not count as deleted.
     pub(super) async fn within(self, end: i64, disk: &Disk, place: &Place) -> io::Result<Start> {
         if self.first <= end {
             return Ok(self);
@@ -80,7 +82,7 @@ impl Start {
         }
     }
 
-    /// The beginning of reading the segments.
+    /// Returns the initial state for replaying the segments.
     pub(super) fn replay(&self, place: &Place, mut producers: Producers) -> io::Result<Replay> {
         let known = &mut &self.producers[..];
         if !known.is_empty() && producers.decode(known).is_none() {
@@ -94,8 +96,8 @@ impl Start {
         Ok(replay)
     }
 
-    /// A checksum over what follows it; the format, whether producers are missing, the offsets, the epoch,
-    /// the producers.
+    /// Encodes a checksum of the rest, the version, the `producers_incomplete` flag, the offsets,
+    /// the epoch and the producers.
     fn encode(&self) -> Vec<u8> {
         let mut out = vec![0; 4];
         out.extend_from_slice(&[VERSION, u8::from(self.blank)]);
@@ -110,7 +112,8 @@ impl Start {
         out
     }
 
-    /// `None` if that is not whole; an error if another version wrote it.
+    /// Returns `None` if the data is truncated or corrupt, and an error if another version wrote
+    /// it.
     fn decode(mut from: &[u8]) -> Option<io::Result<Start>> {
         let crc = u32::from_be_bytes(take(&mut from)?);
         if crc32c::crc32c(from) != crc {
@@ -127,7 +130,7 @@ impl Start {
         Some(Ok(Start { first, base, epoch, blank: blank != 0, producers: from.to_vec() }))
     }
 
-    /// What the file says.
+    /// Reads the partition's `start` file.
     pub(super) async fn read(disk: &Disk, place: &Place) -> io::Result<Start> {
         let name = start_file(place);
         let file = disk.open(&name, OpenMode::Existing).await?;
@@ -135,7 +138,7 @@ impl Start {
         Start::decode(&bytes).unwrap_or_else(|| Err(damaged(place)))
     }
 
-    /// Makes that the beginning, durably.
+    /// Replaces the `start` file atomically and durably.
     pub(super) async fn write(&self, disk: &Disk, place: &Place) -> io::Result<()> {
         let name = start_file(place);
         let begun = begun_start_file(place);
@@ -148,7 +151,7 @@ impl Start {
 }
 
 impl Inner {
-    /// What was known where the first segment begins.
+    /// Loads the leader epoch and producer state at the first segment's base offset.
     pub(super) async fn replay(&self) -> io::Result<Replay> {
         let (producers, base) = {
             let state = self.state();
@@ -161,13 +164,14 @@ impl Inner {
         start.replay(&self.place, producers)
     }
 
-    /// Has the log begin at `first`, or where it is durable up to, and drops the segments before that.
+    /// Advances the log start offset to `first`, but not beyond the durable offset, and deletes the
+    /// earlier segments.
     pub(super) async fn begin_at(&self, first: i64) -> io::Result<()> {
         let _alone = self.front.lock().await;
         let (first, base, gone) = {
             let state = self.state();
             let first = first.min(state.durable).max(state.start);
-            // The folder of a log that is closed may be somebody else's soon.
+            // A closed log's directory may soon be reused by another log.
             if !state.may_begin_at(first) || state.refuses().is_some() {
                 return Ok(());
             }
@@ -184,7 +188,8 @@ impl Inner {
         let start = Start::after(&replay, first, base);
         match start.write(&disk, place).await {
             Err(error) if is_full(&error) && !gone.is_empty() => {
-                // An index has as many producers, and is made again if this fails as well.
+                // Deleting an index frees enough space, because it holds as many producers. It is
+                // rebuilt if the retry fails too.
                 for base in &gone {
                     remove(&disk, &index_file(place, *base)).await?;
                 }
@@ -194,24 +199,29 @@ impl Inner {
         }
         self.state().begin(first, base);
         self.host.emit(BrokerEvent::LogStarts { place: place.clone(), start: first });
-        // Who reads one of them has it open, and reads on.
+        // Reads in progress have their segment open and are unaffected.
         drop_segments(&disk, place, gone.iter()).await
     }
 
-    /// Drops everything; the log begins at `base`. For the committer.
+    /// Deletes all records and restarts the log at `base`. Runs on the commit task.
     pub(super) async fn begin_anew(&self, writer: &mut Writer, base: i64) -> io::Result<()> {
         let _alone = self.front.lock().await;
         let gone: Vec<i64> = {
             let mut state = self.state();
-            assert!(state.may_begin_anew(base), "{} has records from {base} on", self.place);
+            assert!(
+                state.may_begin_anew(base),
+                "cannot reset {}: it has records at or after offset {base}",
+                self.place
+            );
             let before = state.base;
             state.cut_recent(before);
             state.segments.iter().map(|s| s.base).collect()
         };
         writer.open = None;
-        // Without any file it would pass for a new log, of which a start syncs nothing.
+        // Keep one file in the directory. Otherwise recovery would treat the log as new and skip
+        // the directory fsync.
         match writer.disk.open(&begun_start_file(&self.place), OpenMode::CreateIfMissing).await {
-            // There will be room once the segments are gone.
+            // Deleting the segments will free space.
             Err(error) if !is_full(&error) => return Err(error),
             _ => {}
         }
@@ -227,7 +237,7 @@ impl Inner {
     }
 }
 
-/// Removes the files of segments, in that order.
+/// Deletes the segments with the given base offsets and their indexes, in order.
 pub(super) async fn drop_segments(
     disk: &Disk,
     place: &Place,
@@ -241,50 +251,52 @@ pub(super) async fn drop_segments(
 }
 
 impl Log {
-    /// The first offset that counts.
+    /// The log start offset.
     pub(crate) fn start(&self) -> i64 {
         let state = self.inner.state();
-        // A cut may be under way.
+        // A truncation may be in progress.
         state.start.min(state.end)
     }
 
-    /// The first offset that the files have: where a follower begins that has nothing.
+    /// The base offset of the first segment. An empty follower starts replicating here.
     pub(crate) fn base(&self) -> i64 {
         self.inner.state().base
     }
 
-    /// Whether anything is known of the epoch of the record before the first that the files have.
+    /// Whether the leader epoch of the record before the first segment is known.
     pub(crate) fn knows_before(&self) -> bool {
         let state = self.inner.state();
         state.base == 0 || state.epochs.at(state.base - 1) >= 0
     }
 
-    /// The closed segments, the oldest first, and the bytes of all segments.
+    /// Returns the closed segments, oldest first, and the total size of all segments in bytes.
     pub(crate) fn closed(&self) -> (Vec<Closed>, u64) {
         self.inner.state().closed()
     }
 
-    /// Deletes what lies before that offset, as far as the log is durable; that it is so is durable then.
+    /// Deletes the records before `first`, but not beyond the durable offset. The new log start
+    /// offset is durable on return.
     ///
     /// # Errors
-    /// What the disk says; then the log goes on from where it began.
+    /// Any disk error. The log then keeps its previous start offset.
     pub(crate) async fn begin_at(&self, first: i64) -> io::Result<()> {
         if !self.inner.state().may_begin_at(first) {
             return Ok(());
         }
         let (tx, rx) = tokio::sync::oneshot::channel();
         let inner = self.inner.clone();
-        // Who asks may go away half way.
+        // Run in a separate task, because the caller may be cancelled partway.
         drop(self.inner.thread.spawn("log_start", async move {
             let _ = tx.send(inner.begin_at(first).await);
         }));
         rx.await.unwrap_or_else(|_| Err(io::Error::other("the log has ended")))
     }
 
-    /// Drops everything; the log begins at `base`. Must not be called beside `append`.
+    /// Deletes all records and restarts the log at `base`. Must not run concurrently with `append`.
     ///
     /// # Errors
-    /// `InvalidInput` if there are records from `base` on; what ended the log.
+    /// `InvalidInput` if the log has records at or after `base`. Also fails if the log has failed
+    /// or is closed.
     pub(crate) async fn begin_anew(&self, base: i64) -> io::Result<()> {
         if !self.inner.state().may_begin_anew(base) {
             return Err(io::ErrorKind::InvalidInput.into());

@@ -1,6 +1,6 @@
-//! A log that loses its beginning, against a plain list of batches: whatever is deleted, cut, begun anew,
-//! crashed and opened again, what was deleted stays so, what lies behind is all there, and epochs and
-//! producers are those of a log that had lost nothing.
+//! Model-based tests of deletion at the start of a log. After any sequence of deletions,
+//! truncations, resets, crashes and restarts, deleted records stay deleted and all later records
+//! are present. Leader epochs and producer state match those of a log that deleted nothing.
 
 use host::OpenMode;
 use proptest::prelude::*;
@@ -15,16 +15,17 @@ use test_machine::{Loss, TestMachine, at_once};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Records, bytes of each, an epoch so much later, and whose they are.
+    /// Appends a batch: record count, bytes per record, leader epoch increment and producer id.
     Append(usize, usize, i32, Option<i64>),
     Commit,
-    /// So many thousandths of what is durable.
+    /// Deletes this many thousandths of the durable records.
     Delete(i64),
-    /// So many thousandths of what there is.
+    /// Truncates the log to this many thousandths of its length.
     Cut(i64),
-    /// The leader's log begins so much later than this one ends.
+    /// Resets the log to start this many offsets after its end, as if the leader's log started
+    /// there.
     Anew(i64),
-    /// After so many operations of that step the power fails, or the process.
+    /// Crashes the process or cuts the power after this many disk operations of the inner step.
     Stop(u64, Box<Step>, Option<Loss>),
 }
 
@@ -48,13 +49,13 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What there should be.
+/// The expected state of the log.
 #[derive(Clone)]
 struct Plain {
     start: i64,
-    /// Where it last began anew.
+    /// The offset of the last reset.
     base: i64,
-    /// All since then, deleted or not.
+    /// All batches since the last reset, including deleted ones.
     batches: Vec<Batch>,
 }
 
@@ -70,7 +71,7 @@ impl Plain {
         producers
     }
 
-    /// The next batch of somebody who goes on where the log has him.
+    /// Returns a leader epoch and a batch that continues the producer's sequence in the log.
     fn next(&self, of: (usize, usize, i32, Option<i64>)) -> (i32, Batch) {
         let (count, bytes, rise, producer) = of;
         let epoch = self.batches.last().map_or(0, |batch| batch.header().leader_epoch) + rise;
@@ -84,7 +85,7 @@ impl Plain {
         (epoch, batch(count, bytes, producer.map(|id| (id, 0, number(id)))))
     }
 
-    /// What it should be after that.
+    /// Returns the expected state after `step`.
     fn after(&self, step: &Step, log: &Log) -> Plain {
         let mut after = self.clone();
         let end = self.end();
@@ -98,7 +99,7 @@ impl Plain {
                 after.start = self.start.max(before);
             }
             Step::Cut(thousandths) => {
-                // Nobody is asked for less than his files have.
+                // A truncation never goes below the first segment's base offset.
                 let end = log.base() + (end - log.base()) * thousandths / 1000;
                 after.batches.retain(|batch| batch.last() < end);
                 after.start = self.start.min(after.end());
@@ -122,7 +123,7 @@ fn check(bench: &Bench, plain: &Plain) {
         let mut found = Vec::new();
         let mut from = log.base();
         while from < log.end() {
-            found.extend(bench.read(from, max).expect("whole"));
+            found.extend(bench.read(from, max).expect("the log is readable"));
             from = found.last().map_or(from, |batch: &Batch| batch.last() + 1);
         }
         assert_eq!(found, left);
@@ -144,11 +145,11 @@ fn check(bench: &Bench, plain: &Plain) {
     assert_eq!(files.keys().filter(|name| name.ends_with(".log")).count(), state.segments.len());
 }
 
-/// Does it to the log; `None` if the machine stood still before it was done.
+/// Applies `step` to the log. Returns `None` if the host stopped before it finished.
 fn does(bench: &mut Bench, before: &Plain, after: &Plain, step: &Step) -> Option<()> {
     match step {
         Step::Append(..) => {
-            let batch = after.batches.last().expect("it was put there");
+            let batch = after.batches.last().expect("the model has the appended batch");
             let appended = bench.append(batch.header().leader_epoch, batch).unwrap();
             assert_eq!((appended.first, appended.repeated), (batch.first(), false));
         }
@@ -158,27 +159,28 @@ fn does(bench: &mut Bench, before: &Plain, after: &Plain, step: &Step) -> Option
         }
         Step::Delete(_) => {
             at_once(bench.log.inner.begin_at(after.start))?.unwrap();
-            // The segment that holds the beginning stays, and so does the one that is written to.
+            // The segment that contains the log start offset is kept, as is the active segment.
             let bases: Vec<i64> = bench.log.inner.state().segments.iter().map(|s| s.base).collect();
             let holds = bases.iter().filter(|base| **base <= after.start).count();
-            assert!(holds <= 1, "{bases:?} from {} on", after.start);
+            assert!(holds <= 1, "segments {bases:?}, log start offset {}", after.start);
         }
-        // A committer that stands still tells nobody.
+        // A stopped commit task never responds.
         Step::Cut(_) => assert_eq!(bench.truncate(after.end())?.ok()?, after.end()),
         Step::Anew(_) => {
             let log = bench.log.clone();
             let mut work = Box::pin(log.begin_anew(after.base));
-            assert!(at_once(work.as_mut()).is_none(), "the committer does it");
+            assert!(at_once(work.as_mut()).is_none(), "the reset waits for the commit task");
             bench.commit();
             at_once(work)?.ok()?;
         }
-        Step::Stop(..) => unreachable!("it happens to the others"),
+        Step::Stop(..) => unreachable!("run_steps unwraps crash steps"),
     }
     assert!(before.start <= after.start || matches!(step, Step::Cut(_)));
     Some(())
 }
 
-/// What a start found, which is what there was or what was to be.
+/// Checks that recovery found the state before or after the interrupted step, and returns the
+/// matching model.
 fn found(bench: &Bench, (before, after): (&Plain, &Plain), durable: i64, done: bool) -> Plain {
     let start = bench.log.start();
     let end = bench.log.end();
@@ -212,7 +214,7 @@ fn play(steps: &[Step]) {
         };
         let after = plain.after(one, &bench.log);
         let Some((budget, loss)) = stop else {
-            does(&mut bench, &plain, &after, one).expect("the machine runs");
+            does(&mut bench, &plain, &after, one).expect("the host is running");
             plain = after;
             continue;
         };
@@ -232,14 +234,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_log_loses_its_beginning_and_nothing_else(steps in prop::collection::vec(step(), 1..50)) {
+    fn deletion_removes_only_the_log_prefix(steps in prop::collection::vec(step(), 1..50)) {
         play(&steps);
     }
 }
 
-/// The process dies while it begins anew, and the next one finds an empty log. Then the power fails.
+/// The process crashes during a reset, and its successor finds an empty log. Then the power fails.
 #[test]
-fn a_log_that_was_found_empty_stays_so() {
+fn log_recovered_as_empty_stays_empty_after_power_loss() {
     for (ahead, budget, names) in [0, 5].into_iter().flat_map(|ahead| {
         (0..10).flat_map(move |budget| (0..10).map(move |names| (ahead, budget, names)))
     }) {
@@ -257,7 +259,7 @@ fn a_log_that_was_found_empty_stays_so() {
     }
 }
 
-/// A log of so many batches of two records, in segments of a few.
+/// Builds a log of `batches` two-record batches, with a few per segment.
 fn log_of(batches: i32) -> (TestMachine, Bench) {
     let (machine, mut bench) = fresh(&small());
     for i in 0..batches {
@@ -272,7 +274,7 @@ fn delete(bench: &Bench, before: i64) {
 }
 
 #[test]
-fn closed_segments_go_and_their_producers_are_remembered() {
+fn deleting_closed_segments_keeps_their_producer_state() {
     let (machine, mut bench) = log_of(20);
     let (closed, bytes) = bench.log.closed();
     assert!(closed.len() > 3 && closed.iter().map(|s| s.bytes).sum::<u64>() < bytes);
@@ -281,9 +283,9 @@ fn closed_segments_go_and_their_producers_are_remembered() {
     assert_eq!(bench.log.closed().0, closed[2..]);
     delete(&bench, 40);
     assert_eq!((bench.log.start(), bench.log.end()), (40, 40));
-    assert_eq!(bench.log.closed().0, [], "the last stays");
+    assert_eq!(bench.log.closed().0, [], "only the active segment remains");
     assert!(machine.said().contains(&"t-0 begins at 40".to_string()));
-    // All that is left of the producer may be in a segment that goes.
+    // All of a producer's batches may be in deleted segments.
     bench.append(3, &batch(2, 4000, None)).unwrap();
     bench.commit();
     delete(&bench, 42);
@@ -296,7 +298,7 @@ fn closed_segments_go_and_their_producers_are_remembered() {
 }
 
 #[test]
-fn a_log_that_began_anew_may_have_forgotten_producers() {
+fn reset_log_reports_earlier_producers_as_unknown() {
     let (machine, mut bench) = log_of(3);
     let log = bench.log.clone();
     assert!(at_once(log.begin_anew(5)).unwrap().is_err(), "a record would be lost");
@@ -313,7 +315,7 @@ fn a_log_that_began_anew_may_have_forgotten_producers() {
 }
 
 #[test]
-fn a_full_disk_is_no_reason_to_keep_what_is_to_go() {
+fn deletion_succeeds_on_a_full_disk() {
     let (machine, bench) = log_of(20);
     machine.with_room(0, 0);
     delete(&bench, 25);
@@ -323,7 +325,7 @@ fn a_full_disk_is_no_reason_to_keep_what_is_to_go() {
 }
 
 #[test]
-fn a_start_that_is_damaged_or_missing_is_noticed() {
+fn corrupt_or_missing_start_file_is_detected() {
     let (machine, bench) = log_of(20);
     delete(&bench, 25);
     let name = start_file(&place());
@@ -333,17 +335,17 @@ fn a_start_that_is_damaged_or_missing_is_noticed() {
         bytes[at] ^= 1 << (at % 8);
         let bent = machine.after(false);
         bent.put(&name, &bytes);
-        let why = Bench::open(&bent, &small()).err().expect("refused");
+        let why = Bench::open(&bent, &small()).err().expect("recovery fails");
         assert_eq!(why.kind(), ErrorKind::InvalidData, "byte {at}: {why}");
     }
     let without = machine.after(false);
     at_once(without.host().disk().remove(&name)).unwrap().unwrap();
-    let why = Bench::open(&without, &small()).err().expect("refused").to_string();
+    let why = Bench::open(&without, &small()).err().expect("recovery fails").to_string();
     assert!(why.contains("it should begin at 0"), "{why}");
 }
 
 #[test]
-fn records_come_back_if_that_is_planted() {
+fn deleted_comes_back_bug_restores_deleted_records() {
     for (plant, start) in [("", 1), ("deleted_comes_back", 0)] {
         let (machine, mut bench) = planted(plant);
         bench.append(0, &batch(2, 10, None)).unwrap();
@@ -355,7 +357,7 @@ fn records_come_back_if_that_is_planted() {
 }
 
 #[test]
-fn who_reads_a_segment_reads_on_while_it_goes() {
+fn open_segment_stays_readable_after_deletion() {
     let (machine, bench) = log_of(20);
     let disk = machine.host().disk();
     let file = at_once(disk.open(&log_file(&place(), 0), OpenMode::Existing)).unwrap().unwrap();

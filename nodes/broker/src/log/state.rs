@@ -1,9 +1,9 @@
-//! What is known of a log in memory: its ends, its recent batches, the queue at their back, its index.
-//! Appends change it and return; the committer follows. All of it lies behind one lock that nobody
-//! holds while he waits.
+//! The in-memory state of a log: its offsets, its index, and its recent batches, of which the
+//! newest form the write queue. Appends update this state and return, and the commit task writes to
+//! disk later. One lock guards all of it and is never held across an await.
 //!
-//! A segment's end is settled when its last batch enters the queue, because the producers at that
-//! offset, which go into its index, are known only then.
+//! A segment's end is fixed when its last batch is queued, because its index needs the producer
+//! state at that offset, which is available only then.
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
@@ -21,65 +21,66 @@ use super::segment::Segment;
 use super::start::Start;
 use crate::batch::Batch;
 
-/// Recent batches are kept up to so many bytes, if the broker has room for them; what is not written yet is
-/// kept in any case.
+/// The maximum bytes of recent batches cached per log, within the broker's budget. Unwritten
+/// batches are always kept.
 const RECENT: u64 = 8 << 20;
-/// Memory is claimed in steps of so many bytes.
+/// The granularity of the log's memory reservation, in bytes.
 const CLAIMED: u64 = 256 << 10;
-/// What a batch takes beside its bytes, about: its header and two slices.
+/// The approximate memory overhead of a cached batch, for its header and two slices.
 const BESIDE: u64 = 192;
-/// A shorter batch is copied out of the request that brought it, which it would keep in memory.
+/// Batches shorter than this are copied, so that they do not keep their request's buffer in memory.
 const DETACHED: u64 = 2 << 10;
 
-/// The memory of a log.
+/// The in-memory state of a log.
 #[derive(Default)]
 pub(crate) struct State {
-    /// What holds for the log.
+    /// The retention and segment policy.
     pub(crate) policy: Policy,
-    /// The first offset that counts.
+    /// The log start offset.
     pub(crate) start: i64,
-    /// The first offset that the files have.
+    /// The base offset of the first segment.
     pub(crate) base: i64,
-    /// The offset behind the last record.
+    /// The log end offset: one past the last record.
     pub(crate) end: i64,
-    /// The offset behind the last record that is in the file.
+    /// The offset after the last record written to the file.
     pub(crate) written: i64,
-    /// The offset behind the last record that is durable.
+    /// The offset after the last durable record.
     pub(crate) durable: i64,
-    /// The last batches, without a gap up to `end`.
+    /// The most recent batches, contiguous up to `end`.
     pub(crate) recent: VecDeque<Batch>,
     recent_bytes: u64,
-    /// So many of them, at the back, wait for the committer.
+    /// The number of batches at the back of `recent` that are queued for the commit task.
     pub(crate) waiting: usize,
-    /// And their bytes.
+    /// The total size of the queued batches.
     pub(crate) waiting_bytes: u64,
-    /// Since when the first of them waits.
+    /// The time at which the first queued batch was appended.
     pub(crate) waiting_since: Mono,
     pub(crate) epochs: Epochs,
     pub(crate) producers: Producers,
     pub(crate) segments: Vec<Segment>,
-    /// Segments that are to begin, and the producers before each.
+    /// Pending segment rolls, each with the new base offset and the encoded producer state before
+    /// it.
     pub(crate) rolls: VecDeque<(i64, Vec<u8>)>,
-    /// The length of the last segment, once all that waits is written.
+    /// The length that the last segment will have once all queued batches are written.
     pub(crate) planned: u64,
-    /// Goes up when a cut begins and when it is done.
+    /// Incremented when a truncation starts and again when it ends, so it is odd during one.
     pub(crate) cuts: u64,
     pub(crate) cut: Option<Cut>,
-    /// The disk is full.
+    /// Whether the disk is full.
     pub(crate) no_room: bool,
-    /// A write or a sync failed.
+    /// The error of the write or fsync that failed the log.
     pub(crate) failed: Option<(ErrorKind, String)>,
     pub(crate) closed: bool,
-    /// Who waits for an offset to be durable.
+    /// Tasks that wait for an offset to become durable.
     pub(crate) waiters: Vec<(i64, oneshot::Sender<()>)>,
     claim: Option<Reservation>,
-    /// What it holds of the broker's memory for recent batches, and whether that is full.
+    /// This log's usage of the broker's batch cache budget, and whether that budget is exceeded.
     share: Option<Share>,
     crowded: bool,
 }
 
 impl State {
-    /// A log that is all in its files.
+    /// Creates the state of a recovered log, whose records are all on disk.
     pub(crate) fn new(
         start: Start,
         segments: Vec<Segment>,
@@ -102,44 +103,45 @@ impl State {
         }
     }
 
-    /// Its memory is that of a host.
+    /// Attaches the reservation through which cached batches count towards the host's memory.
     pub(crate) fn claimed(self, claim: Option<Reservation>) -> State {
         State { claim, ..self }
     }
 
-    /// It has a share of the broker's memory for recent batches.
+    /// Attaches the log to the broker's batch cache budget.
     pub(crate) fn sharing(&mut self, share: Share) {
         self.share = Some(share);
     }
 
-    /// The broker's memory for recent batches, if this log has filled it. To be asked once for each change.
+    /// Returns the batch cache budget if this log pushed it over its limit, and clears the flag.
+    /// Call once after each change.
     pub(crate) fn crowds(&mut self) -> Option<Recent> {
         let crowded = std::mem::take(&mut self.crowded);
         self.share.as_ref().filter(|_| crowded).map(|share| share.budget().clone())
     }
 
-    /// The offset of the first batch that is in memory.
+    /// The offset of the first cached batch.
     pub(crate) fn recent_from(&self) -> i64 {
         self.recent.front().map_or(self.end, Batch::first)
     }
 
-    /// Why nothing more is taken, if so.
+    /// Returns the error kind for new appends if the log has failed or is closed.
     pub(crate) fn refuses(&self) -> Option<ErrorKind> {
         let closed = self.closed.then_some(ErrorKind::BrokenPipe);
         self.failed.as_ref().map(|(kind, _)| *kind).or(closed)
     }
 
-    /// Puts a stamped batch, which begins at the end, into the queue. The epoch was checked.
+    /// Queues a batch that starts at the log end offset. The caller has checked its leader epoch.
     pub(crate) fn push(&mut self, batch: &Batch, now: impl FnOnce() -> Mono) {
-        assert_eq!(batch.first(), self.end, "batches follow one another");
+        assert_eq!(batch.first(), self.end, "a batch must start at the log end offset");
         let known = self.epochs.note(batch.header().leader_epoch, batch.first());
         assert!(
             known,
-            "a batch of epoch {} after {}",
+            "a batch with leader epoch {} follows epoch {}",
             batch.header().leader_epoch,
             self.epochs.last()
         );
-        // A mark may come before each.
+        // A marker may precede each batch.
         let bytes = batch.len() + FRAME as u64;
         if self.planned.saturating_add(bytes) > self.policy.segment && self.planned > FRAME as u64 {
             self.rolls.push_back((batch.first(), self.producers.encode()));
@@ -158,7 +160,7 @@ impl State {
         self.forget();
     }
 
-    /// Takes the batches that go into the next commit: so many, of so many bytes, but at least one.
+    /// Dequeues the next commit's batches: up to `max_batches` and `max_bytes`, but at least one.
     pub(crate) fn take(&mut self, most: u64, most_bytes: u64) -> Vec<Batch> {
         let first = self.recent.len() - self.waiting;
         let mut taken = Vec::new();
@@ -176,19 +178,19 @@ impl State {
         taken
     }
 
-    /// Those were taken and not written; they wait again.
+    /// Requeues batches that were dequeued but not written.
     pub(crate) fn give_back(&mut self, batches: &[Batch]) {
         self.waiting += batches.len();
         self.waiting_bytes += batches.iter().map(Batch::len).sum::<u64>();
     }
 
-    /// Drops old batches that are in the file.
+    /// Evicts old written batches down to the per-log cache limit.
     pub(crate) fn forget(&mut self) {
         self.forget_down_to(RECENT);
         self.account();
     }
 
-    /// Drops so many bytes of them, if there are.
+    /// Evicts `bytes` bytes of written batches, or as many as there are.
     pub(crate) fn give_up(&mut self, bytes: u64) {
         self.forget_down_to(self.recent_bytes.saturating_sub(bytes));
         self.account();
@@ -207,15 +209,15 @@ impl State {
     fn account(&mut self) {
         let wanted = self.recent_bytes.next_multiple_of(CLAIMED);
         if self.claim.as_mut().is_some_and(|claim| claim.set(wanted).is_err()) {
-            // No memory for it: what is in the file can be read from there.
+            // Out of memory. Evict all written batches, which can be read from disk.
             self.forget_down_to(0);
         }
         let held = self.recent_bytes + BESIDE * self.recent.len() as u64;
         self.crowded |= self.share.as_mut().is_some_and(|share| share.set(held));
     }
 
-    /// Drops the batches that hold `end` or later offsets from memory. The new end is earlier than
-    /// asked for where that lies inside a batch.
+    /// Drops the cached batches that contain `end` or later offsets. If `end` is inside a batch,
+    /// the log then ends before `end`.
     pub(crate) fn cut_recent(&mut self, end: i64) {
         self.cuts += 1;
         while let Some(last) = self.recent.back()
@@ -231,14 +233,18 @@ impl State {
         self.end = self.recent.back().map_or(self.end.min(end), |last| last.last() + 1);
     }
 
-    /// Whether a cut is under way: files may end before their batches do.
+    /// Whether a truncation is in progress. Files may then be shorter than the index indicates.
     pub(crate) fn is_cut(&self) -> bool {
         self.cuts % 2 == 1
     }
 
-    /// Brings in line what follows from the end, once files and index are cut and all is written.
+    /// Updates all state that depends on the log end offset. Call after files and index are
+    /// truncated and all batches are written.
     pub(crate) fn settle(&mut self, end: i64) {
-        assert!(self.recent.back().is_none_or(|last| last.last() + 1 == end), "the end is {end}");
+        assert!(
+            self.recent.back().is_none_or(|last| last.last() + 1 == end),
+            "cached batches must end at offset {end}"
+        );
         (self.end, self.written, self.durable) = (end, end, self.durable.min(end));
         self.epochs.cut(end);
         self.rolls.clear();
@@ -248,13 +254,13 @@ impl State {
         self.account();
     }
 
-    /// Whether anything would go before that offset: records, or the file of a segment that was still
-    /// written to when the last of its records was deleted.
+    /// Whether advancing the log start offset to `first` would delete anything. That can be
+    /// records, or a segment that was still active when its last record was deleted.
     pub(crate) fn may_begin_at(&self, first: i64) -> bool {
         first > self.start || self.segments.get(1).is_some_and(|next| next.base <= self.start)
     }
 
-    /// Records count from `start` on, and the files begin at `base`; both are written.
+    /// Sets the log start offset and the first segment's base offset. Both are already on disk.
     pub(crate) fn begin(&mut self, start: i64, base: i64) {
         (self.start, self.base) = (start, base);
         self.segments.retain(|segment| segment.base >= base);
@@ -266,12 +272,12 @@ impl State {
         self.account();
     }
 
-    /// Whether no record would be lost but what lies before that offset.
+    /// Whether a reset to `base` would discard only records before `base`.
     pub(crate) fn may_begin_anew(&self, base: i64) -> bool {
         base >= self.end || self.end == self.base
     }
 
-    /// Everything has gone, and the log begins at `base`.
+    /// Resets the state to an empty log that starts at `base`.
     pub(crate) fn empty(&mut self, base: i64) {
         (self.start, self.base) = (base, base);
         (self.segments, self.epochs) = (Vec::new(), Epochs::default());
@@ -279,14 +285,14 @@ impl State {
         self.became_durable(base);
     }
 
-    /// The segments that are not written to any more, and the bytes of all.
+    /// Returns the closed segments and the total size of all segments in bytes.
     pub(crate) fn closed(&self) -> (Vec<Closed>, u64) {
         let closed = self.segments.split_last().map_or(&[][..], |(_, closed)| closed);
         let one = |s: &Segment| Closed { base: s.base, end: s.end, bytes: s.bytes, salt: s.salt };
         (closed.iter().map(one).collect(), self.segments.iter().map(|s| s.bytes).sum())
     }
 
-    /// What is durable now; whoever waited for it is told.
+    /// Advances the durable offset to `end` and wakes the waiters that it satisfies.
     pub(crate) fn became_durable(&mut self, end: i64) {
         self.durable = self.durable.max(end.min(self.end));
         let durable = self.durable;

@@ -1,6 +1,6 @@
-//! A log against a plain list of batches: whatever is appended, copied, cut, crashed and opened again,
-//! the log is a prefix of the list that has all that was said to be durable; and its index, epochs and
-//! producers are those of its batches.
+//! Model-based tests of the log against a list of batches. After any sequence of appends,
+//! replication, truncations, crashes and restarts, the log is a prefix of the list and includes
+//! everything reported as durable. Its index, leader epochs and producer state match its batches.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::batch::{Codec, Limits, Record, Trust, batches, encode};
 pub(super) use crate::config::own as settings;
 use test_machine::{ALL, Loss, TestMachine, at_once};
 
-/// A log, its committer in hand, and what it said.
+/// A log with a manually driven commit task, and the progress that it reported.
 pub(super) struct Bench {
     pub(super) machine: TestMachine,
     pub(super) log: Log,
@@ -24,7 +24,7 @@ pub(super) struct Bench {
     pub(super) told: Arc<Mutex<Vec<Progress>>>,
 }
 
-/// Short segments, and many marks in them.
+/// Returns settings with small segments and frequent markers.
 pub(super) fn small() -> Own {
     settings(&[("segment", "4KiB"), ("index_interval", "200B"), ("max_producers", "3")])
 }
@@ -33,7 +33,8 @@ pub(super) fn place() -> Place {
     Place::new("t", 0)
 }
 
-/// A producer's batch: so many records of so many bytes; id, epoch and number of an idempotent one.
+/// Builds a batch of `count` records of `bytes` bytes each. `producer` holds an idempotent
+/// producer's id, epoch and sequence number.
 pub(super) fn batch(count: usize, bytes: usize, producer: Option<(i64, i16, i32)>) -> Batch {
     let value = |i: usize| Some(vec![i as u8; bytes].into());
     let records: Vec<Record> =
@@ -46,14 +47,14 @@ pub(super) fn timed(records: &[Record], producer: Option<(i64, i16, i32)>) -> Ba
     batches(bytes, Trust::Producer, &Limits::new(1 << 20, 1 << 20)).unwrap().remove(0)
 }
 
-/// A log on an empty disk, and the machine.
+/// Opens a log on an empty disk and returns it with its host.
 pub(super) fn fresh(own: &Own) -> (TestMachine, Bench) {
     let machine = TestMachine::new();
     let bench = Bench::open(&machine, own).unwrap();
     (machine, bench)
 }
 
-/// The same with a defect.
+/// Like `fresh`, with small segments and an injected bug.
 pub(super) fn planted(plant: &'static str) -> (TestMachine, Bench) {
     let machine = TestMachine::new();
     machine.with_plant(plant);
@@ -72,22 +73,23 @@ impl Bench {
         let hot = HotLog::new(&host, own.hot_log_lines);
         let place = place();
         let opened = Inner::open(&host, &place, own, &hot, tell);
-        let (inner, writer) = at_once(opened).expect("the machine stands still")?;
+        let (inner, writer) = at_once(opened).expect("opening does not block")?;
         let log = Log { inner: Arc::new(inner) };
         Ok(Bench { machine: machine.clone(), log, thread: host.thread("worker-0"), writer, told })
     }
 
     pub(super) fn append(&self, epoch: i32, batch: &Batch) -> Result<Appended, Refusal> {
         let appended = self.log.append(&self.thread, epoch, batch.clone());
-        at_once(appended).expect("nobody holds the queue")
+        at_once(appended).expect("the queue lock is free")
     }
 
     pub(super) fn copy(&self, batches: Vec<Batch>) -> io::Result<()> {
         let copied = self.log.append_replica(&self.thread, batches);
-        at_once(copied).expect("nobody holds the queue")
+        at_once(copied).expect("the queue lock is free")
     }
 
-    /// Lets the committer do what there is to do, as far as the machine goes. There is no rest.
+    /// Runs the commit task until it is idle or the host stops. It never waits for the idle
+    /// timeout.
     pub(super) fn commit(&mut self) {
         let rests = |state: &State| state.waiting == 0 && state.cut.is_none() && !state.closed;
         while !rests(&self.log.inner.state()) {
@@ -100,7 +102,7 @@ impl Bench {
         }
     }
 
-    /// The outcome of what needs the committer; `None` if the machine stands still.
+    /// Truncates the log, driving the commit task. Returns `None` if the host stops first.
     pub(super) fn truncate(&mut self, end: i64) -> Option<io::Result<i64>> {
         let log = self.log.clone();
         let mut work = Box::pin(log.truncate(end));
@@ -116,22 +118,22 @@ impl Bench {
     }
 
     pub(super) fn read(&self, from: i64, max: u64) -> io::Result<Vec<Batch>> {
-        at_once(self.log.read(from, i64::MAX, max)).expect("the machine stands still")
+        at_once(self.log.read(from, i64::MAX, max)).expect("reading does not block")
     }
 
-    /// Everything there is, by reads of one batch or more.
+    /// Reads all batches, with up to `max` bytes but at least one batch per read.
     pub(super) fn all(&self, max: u64) -> io::Result<Vec<Batch>> {
         let mut out = Vec::new();
         let mut from = 0;
         while from < self.log.end() {
             let got = self.read(from, max)?;
-            from = got.last().expect("there is more").last() + 1;
+            from = got.last().expect("a read below the log end returns a batch").last() + 1;
             out.extend(got);
         }
         Ok(out)
     }
 
-    /// The last end that was told.
+    /// The last offset reported as durable.
     pub(super) fn told(&self) -> i64 {
         let told = self.told.lock();
         let durable = told.iter().rev().find_map(|progress| match progress {
@@ -144,14 +146,15 @@ impl Bench {
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A leader appends in an epoch so much later: records, bytes of each, and of which producer.
+    /// A leader append: leader epoch increment, record count, bytes per record and producer id.
     Append(i32, usize, usize, Option<i64>),
-    /// A follower copies two batches of an epoch so much later.
+    /// A follower replicates two batches: leader epoch increment, bytes per record and producer id.
     Copy(i32, usize, Option<i64>),
     Commit,
-    /// The log is cut to so many thousandths of its length.
+    /// Truncates the log to this many thousandths of its length.
     Cut(i64),
-    /// After so many more operations, perhaps of a cut, the power fails or the process.
+    /// Crashes the process or cuts the power after this many disk operations, optionally during a
+    /// truncation.
     Stop(u64, bool, Option<Loss>),
 }
 
@@ -170,12 +173,12 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The list, and what must be in the log of it.
+/// The expected batches, and the offset up to which they must be durable.
 #[derive(Default)]
 struct Plain {
     batches: Vec<Batch>,
     durable: i64,
-    /// The next number of each producer that was not forgotten by a cut.
+    /// The next sequence number of each producer that still has batches after truncation.
     next: std::collections::BTreeMap<i64, i32>,
 }
 
@@ -202,13 +205,13 @@ impl Plain {
         }
     }
 
-    /// The log was cut, and is durable.
+    /// Truncates the model to `end` and marks it as durable.
     fn cut(&mut self, end: i64) {
         self.keep(end);
         self.durable = self.end();
     }
 
-    /// The beginning of the batch that holds that offset.
+    /// Returns the base offset of the batch that contains `offset`.
     fn first_of(&self, offset: i64) -> i64 {
         self.batches.iter().find(|b| b.last() >= offset).map_or(offset, Batch::first)
     }
@@ -225,7 +228,8 @@ impl Plain {
         epochs
     }
 
-    /// Whose turn it is, and with which number: the first again for whom the log has forgotten.
+    /// Returns the id, epoch and next sequence number for a producer. An evicted producer restarts
+    /// at 0.
     fn producer(&mut self, id: Option<i64>, count: usize) -> Option<(i64, i16, i32)> {
         let id = id?;
         let known = !matches!(
@@ -242,13 +246,13 @@ impl Plain {
     }
 }
 
-/// What the log holds is that prefix of the list, in every respect.
+/// Asserts that the log's batches, leader epochs and producer state match the model.
 fn check(bench: &Bench, plain: &Plain, reopened: bool) {
     let log = &bench.log;
     assert_eq!(log.end(), plain.end());
     assert!(log.durable() >= plain.durable);
     for max in [1, 1000, u64::MAX] {
-        assert_eq!(bench.all(max).expect("whole"), plain.batches);
+        assert_eq!(bench.all(max).expect("the log is readable"), plain.batches);
     }
     let state = log.inner.state();
     assert_eq!(state.epochs, plain.epochs());
@@ -294,7 +298,7 @@ fn play(steps: &[Step]) {
             Step::Commit => bench.commit(),
             Step::Cut(thousandths) => {
                 let end = plain.end() * thousandths / 1000;
-                let new = bench.truncate(end).expect("the machine runs").unwrap();
+                let new = bench.truncate(end).expect("the host is running").unwrap();
                 plain.cut(end);
                 assert_eq!(new, plain.end());
                 check(&bench, &plain, false);
@@ -306,7 +310,7 @@ fn play(steps: &[Step]) {
                     let end = plain.end() * 2 / 3;
                     match bench.truncate(end) {
                         Some(Ok(_)) => plain.cut(end),
-                        // It was under way.
+                        // The crash interrupted the truncation.
                         _ => least = plain.first_of(end),
                     }
                 }
@@ -340,7 +344,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_told_survives_a_stop_after_every_operation() {
+fn durable_records_survive_a_crash_after_any_operation() {
     let own = small();
     let mut finished = false;
     for budget in 0..200 {
@@ -374,12 +378,12 @@ fn what_is_told_survives_a_stop_after_every_operation() {
 }
 
 #[test]
-fn times_are_found_by_the_index_and_in_memory() {
+fn timestamp_lookup_works_from_index_and_cache() {
     let own = small();
     let (machine, mut bench) = fresh(&own);
     let value = Some(Bytes::from(vec![1; 700]));
     let record = |timestamp| Record { timestamp, value: value.clone(), ..Record::default() };
-    // Times go back and forth, as those of clients do.
+    // Client timestamps are not monotonic.
     let times = [10, 30, 20, 50, 40, 45, 70, 60, 90, 80];
     for time in times {
         bench.append(0, &timed(&[record(time), record(time + 1)], None)).unwrap();
@@ -401,7 +405,7 @@ fn times_are_found_by_the_index_and_in_memory() {
 }
 
 #[test]
-fn a_log_that_was_copied_knows_its_producers_unless_that_is_planted() {
+fn follower_rebuilds_producer_state_unless_a_bug_is_injected() {
     for (plant, repeated) in [("", true), ("producers_not_rebuilt", false)] {
         let (_, mut bench) = planted(plant);
         let nth = |i: i32| batch(1, 10, Some((4, 0, i)));
@@ -419,7 +423,7 @@ fn a_log_that_was_copied_knows_its_producers_unless_that_is_planted() {
 }
 
 #[test]
-fn what_does_not_follow_is_not_copied() {
+fn replica_append_rejects_wrong_offset_or_epoch() {
     let (_, bench) = fresh(&small());
     bench.copy(vec![batch(2, 10, None).stamped(0, 3)]).unwrap();
     let wrong = [(1, 3), (3, 3), (2, 2)];
@@ -433,7 +437,7 @@ fn what_does_not_follow_is_not_copied() {
 }
 
 #[test]
-fn a_cut_that_nothing_was_written_of_leaves_nothing() {
+fn truncating_only_unwritten_batches_leaves_an_empty_log() {
     let (_, mut bench) = fresh(&small());
     bench.append(0, &batch(2, 10, Some((1, 0, 0)))).unwrap();
     assert_eq!(bench.truncate(1).unwrap().unwrap(), 0);

@@ -1,8 +1,11 @@
-//! The file that a log appends to. One append carries many batches, with a mark in front and further
-//! ones between them; one sync makes it durable. A segment is left by a sync and its index, which needs
-//! none, and the next gets its name when its head is durable: so whatever lies before the last segment
-//! was durable, and a last one without a head is damaged. An append that fails appends nothing and may
-//! be tried again; a sync that fails never is, for the next one would report a success that is none.
+//! Appends to a log's active segment. One write carries many batches, with a marker before them and
+//! further markers between them. One fsync makes it durable. Closing a segment fsyncs it and writes
+//! its index, which needs no fsync. The next segment is renamed into place only once its header is
+//! durable. So everything before the last segment was durable, and a last segment without a header
+//! is corrupt.
+//!
+//! A failed append writes nothing and may be retried. A failed fsync is never retried, because the
+//! retry would falsely report success.
 
 use std::io;
 
@@ -14,22 +17,22 @@ use super::segment::{Segment, begun_file, index_file, log_file, place_sum};
 use crate::batch::Batch;
 use crate::place::Place;
 
-/// What the disk knows these writes as.
+/// The I/O class of log writes.
 pub(crate) const LOG: Class = Class("log");
 
 /// The segment that is open for appending.
 pub(crate) struct Open {
-    /// Its file.
+    /// The segment file.
     pub(crate) file: File,
-    /// What the checksums of its marks begin with.
+    /// The random seed for the checksums of the segment's markers.
     pub(crate) salt: u32,
-    /// Its length.
+    /// The file length in bytes.
     pub(crate) len: u64,
-    /// So many bytes are durable.
+    /// The number of durable bytes.
     pub(crate) durable: u64,
-    /// So many of them a mark in the file says to be so, but for that mark.
+    /// The number of bytes that a marker in the file confirms as durable, not counting that marker.
     pub(crate) vouched: u64,
-    /// The stamps of the batches since the last mark.
+    /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
     pub(crate) stamps: u32,
 }
 
@@ -37,15 +40,16 @@ pub(crate) struct Open {
 pub(crate) struct Writer {
     pub(crate) disk: Disk,
     pub(crate) place: Place,
-    /// Where the salts of new segments come from.
+    /// Generates the salts of new segments.
     pub(crate) salts: Rng,
-    /// Bytes between two marks.
+    /// The number of bytes between markers.
     pub(crate) interval: u64,
-    /// None before the first segment, and where one was left and the next could not be begun.
+    /// `None` before the first segment, and after a segment was closed but the next could not be
+    /// created.
     pub(crate) open: Option<Open>,
 }
 
-/// The disk names the file, and says nothing of what was wanted of it.
+/// Adds context to a write error, because disk errors name the file but not the operation.
 fn unwritten(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("a write failed: {error}"))
 }
@@ -55,10 +59,11 @@ fn unsynced(error: io::Error) -> io::Error {
 }
 
 impl Writer {
-    /// Appends these batches to the open segment; the answer is before which of them marks stand.
+    /// Appends `batches` to the active segment. Returns the indices of the batches that a marker
+    /// precedes.
     pub(crate) async fn append(&mut self, batches: &[Batch]) -> io::Result<Vec<usize>> {
         let interval = self.interval;
-        let open = self.open.as_mut().expect("a segment is begun before it is written");
+        let open = self.open.as_mut().expect("a segment must be created before appending");
         let mut rope = Chunks::new();
         let mut marks = Vec::new();
         let mut len = open.len;
@@ -78,21 +83,21 @@ impl Writer {
             len += batch.len();
         }
         let at = open.file.append(LOG, rope).await.map_err(unwritten)?;
-        assert_eq!(at, open.len, "somebody else wrote the log of {}", self.place);
+        assert_eq!(at, open.len, "the log of {} was modified by another writer", self.place);
         (open.len, open.stamps, open.vouched) = (len, stamps, open.durable);
         Ok(marks)
     }
 
-    /// Whether something is durable and no mark says so.
+    /// Whether there are durable bytes that no marker confirms yet.
     pub(crate) fn owes_mark(&self) -> bool {
         self.open.as_ref().is_some_and(|open| open.vouched < open.durable)
     }
 
-    /// Appends a mark alone. It is not worth a sync: a process that ends leaves it there, and the system
-    /// writes it back before long.
+    /// Appends a marker on its own, without an fsync. It survives a process exit, and the OS writes
+    /// it back soon.
     pub(crate) async fn mark(&mut self, offset: i64) -> io::Result<()> {
         let Some(open) = &mut self.open else { return Ok(()) };
-        // Where it cannot be written now, the next commit has one.
+        // If this write fails, the next commit includes a marker anyway.
         open.vouched = open.durable;
         let mark = Mark { offset, at: open.len, durable: open.durable, stamps: open.stamps };
         let mark = Bytes::copy_from_slice(&mark.encode(open.salt));
@@ -102,7 +107,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes durable what was appended.
+    /// Fsyncs the active segment.
     pub(crate) async fn sync(&mut self) -> io::Result<()> {
         if let Some(open) = &mut self.open {
             let len = open.len;
@@ -112,7 +117,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Leaves the open segment, whose index file holds these bytes.
+    /// Fsyncs and closes the active segment, and writes `index` to its index file.
     pub(crate) async fn leave(&mut self, base: i64, index: Vec<u8>) -> io::Result<()> {
         self.sync().await?;
         self.open = None;
@@ -120,7 +125,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Begins the segment with that first offset. What fails half way is begun afresh.
+    /// Creates the segment with base offset `base`. After a partial failure, a retry starts from
+    /// scratch.
     pub(crate) async fn begin(&mut self, base: i64) -> io::Result<Segment> {
         let salt = self.salts.between(1, u64::from(u32::MAX)) as u32;
         let begun = begun_file(&self.place);
@@ -138,14 +144,14 @@ impl Writer {
     }
 }
 
-/// Writes an index file as far as there is room: one that is not whole is noticed and made again.
+/// Writes an index file and ignores errors. An incomplete index is detected and rebuilt later.
 pub(crate) async fn write_index(disk: &Disk, place: &Place, base: i64, index: Vec<u8>) {
     if let Ok(file) = disk.open(&index_file(place, base), OpenMode::Fresh).await {
         let _ = file.append(LOG, index.into()).await;
     }
 }
 
-/// Removes a file; that there is none is as good.
+/// Removes a file. A missing file is not an error.
 pub(crate) async fn remove(disk: &Disk, name: &str) -> io::Result<()> {
     match disk.remove(name).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
