@@ -1,17 +1,17 @@
-//! Bytes that were durable change at rest: charge leaks, a head brushes the platter. In `places`
-//! drawn sectors of the files under a prefix some bits differ. The page cache still serves what was
-//! written; the damage comes out when the pages are gone (`shows`). What is written anew is sound
-//! again.
+//! Corrupts durable data at rest, as when charge leaks or a head touches the platter. Some bits
+//! change in `places` random sectors of the files under a prefix. The page cache still serves the
+//! original data, so the corruption becomes visible only when the cached pages are dropped
+//! (`shows`). Rewriting a range repairs it.
 //!
-//! This draws on the budget `damages` of `[tolerates]`: a minority of hosts by default, for a node may refuse
-//! to serve from such a disk, and stays down then; a host beyond it is spared. With `end =
-//! "spared"` only bytes are hit that several later syncs of the same file have followed, because
-//! damage to the last record of a log looks like the torn end of one. Files that are verified as a
-//! whole may be hit anywhere (`end = "hit"`). The damage is done at once and for good, so `lasts`
-//! means nothing here. An effect is a place that came out.
+//! A node may refuse to serve from a corrupt disk and stay down, so this fault counts against the
+//! `damages` budget of `[tolerates]` (a minority of hosts by default). Hosts over the budget are
+//! skipped. With `end = "spared"`, only bytes followed by several later fsyncs of the same file are
+//! corrupted, because a corrupt last log record looks like a torn write. Files that are verified as
+//! a whole can be corrupted anywhere (`end = "hit"`). The corruption is immediate and permanent, so
+//! `lasts` is ignored. Each corrupt range that becomes visible counts as an effect.
 //!
-//! Left out: whole regions of a device at once. Source: TigerBeetle's figures from the field (0.031
-//! % of SSDs a year); CTRL (Alagappan et al., FAST 2018) for the end of a log.
+//! Not modelled: corruption of whole regions of a device. Sources: TigerBeetle's field figures
+//! (0.031% of SSDs a year); CTRL (Alagappan et al., FAST 2018) for the end of a log.
 
 use host::settings::Text;
 use seed::fault::{Control, Damage, Fault};
@@ -19,30 +19,31 @@ use seed::fault::{Control, Damage, Fault};
 use crate::{Selected, Shown, each, of};
 
 host::settings! {
-    /// Whether the last bytes of a file may be hit.
+    /// Whether the end of a file can be corrupted.
     pub enum End { Spared = "spared", Hit = "hit" }
 
     /// The parameters of `bit_rot`.
     pub struct Params {
-        /// Only files whose names begin so; nothing means all of them.
+        /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
-        /// In how many sectors.
+        /// The number of sectors to corrupt.
         places: u64 = "1", "1..1000";
-        /// Whether the last bytes of a file may be hit.
+        /// Whether the end of a file can be corrupted.
         end: End = "spared";
-        /// When it shows: at the next read, at the next boot, or after a power loss.
+        /// When the corruption becomes visible: at the next read, at the next boot, or after a
+        /// power loss.
         shows: Shown = "restart";
     }
 }
 
-pub const ABOUT: &str = "Durable bytes of the host's files change at rest, in so many places; it \
-                         shows when the page cache is gone.";
+pub const ABOUT: &str = "Corrupts durable data in `places` sectors of the host's files. The corruption becomes \
+     visible when the page cache is dropped.";
 
 pub fn make(p: Params) -> impl Fault {
     damaged(p, false)
 }
 
-/// Damage of either kind, done at once and for good.
+/// Returns a fault that permanently corrupts sectors or, if `unreadable`, makes reads of them fail.
 pub fn damaged(p: Params, unreadable: bool) -> impl Fault {
     let told = format!(", {} places{}", p.places, of(&p.under));
     let how = Damage { unreadable, spares_end: p.end == End::Spared, shows: p.shows.when() };

@@ -1,11 +1,14 @@
-//! Frames of one class between the selected hosts (`on`) and the others vanish, all or a `share`, and
-//! every other frame gets through: a filter that chokes on one kind of message, a queue that sheds what
-//! it holds to be unimportant. They vanish from within a stream too, as if they had never been sent, so
-//! this is no loss on the wire but somewhere above it.
+//! Drops all or a `share` of the messages of one class between the selected hosts (`on`) and the
+//! others, and delivers the rest. Models a filter that fails on one kind of message, or a queue
+//! that sheds low-priority traffic. Messages also disappear from within a stream, as if never sent,
+//! so the loss is above the transport layer.
 //!
-//! The class of a frame is a word that the node chose when it sent it, such as `heartbeat`, `vote` or
-//! `append`; the fault knows no protocol. A class that nobody uses has no effects. An effect is a frame
-//! that vanished. Left out: selection by content. Source: VOPR's and hashicorp/raft's message filters.
+//! The class is a name that the sending node chooses, such as `heartbeat`, `vote` or `append`, so
+//! the fault is independent of the protocol. Each dropped message counts as an effect. An unused
+//! class has no effects.
+//!
+//! Not supported: selecting messages by content. Source: the message filters of VOPR and
+//! hashicorp/raft.
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
@@ -16,16 +19,16 @@ use crate::each;
 crate::link_settings! {
     /// The parameters of `class_lossy`.
     pub struct Params {
-        /// The class word that the node sends such frames with.
+        /// The class of messages to drop, as named by the sending node.
         class: Text = "heartbeat";
-        /// The share of them that vanishes.
+        /// The fraction of that class's messages to drop.
         share: Ratio = "100%";
     }
 }
 
-pub const ABOUT: &str = "Frames of one class between the selected hosts and the others vanish for \
-                         `lasts`. Nodes name the classes: the store's are heartbeat, vote, append, \
-                         raft, answer, hello, snapshot and client.";
+pub const ABOUT: &str = "Drops messages of one class between the selected hosts and the others for `lasts`. Nodes \
+     name their classes. The store uses heartbeat, vote, append, raft, answer, hello, snapshot \
+     and client.";
 
 pub fn make(p: Params) -> impl Fault {
     let sides = p.sides();

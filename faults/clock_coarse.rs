@@ -1,12 +1,14 @@
-//! The host's clocks show multiples of `step` only, rounded down, and its timers ring on that grid: a
-//! clock of jiffies, or Windows' of 15.6 ms. Things that happened one after the other happened at the
-//! same time, elapsed times are zero, and two hosts disagree by a step however well they are set.
+//! Rounds the host's clocks down to multiples of `step` and fires its timers only at those
+//! multiples, like a jiffies clock or the 15.6 ms clock of Windows. Consecutive events get equal
+//! timestamps, elapsed times are zero, and two hosts can differ by one step however well they are
+//! synchronised.
 //!
-//! The monotonic clock never shows less than it has shown. Where such faults overlap the greatest step
-//! counts. An effect is a reading of the monotonic clock. A bound on drift, such as a lease's, has to
-//! be larger than the step for as long as what it protects is short.
+//! The monotonic clock never goes backwards. If faults overlap, the largest step applies. Each read
+//! of the monotonic clock counts as an effect. A drift bound that protects a short interval, such
+//! as a lease, must be larger than the step.
 //!
-//! Left out: clocks of which only one is coarse. Source: GetTickCount; CLOCK_MONOTONIC_COARSE.
+//! Not modelled: making only one of the two clocks coarse. Sources: GetTickCount;
+//! CLOCK_MONOTONIC_COARSE.
 
 use std::time::Duration;
 
@@ -18,13 +20,13 @@ use crate::{Selected, each};
 host::settings! {
     /// The parameters of `clock_coarse`.
     pub struct Params {
-        /// What readings are multiples of.
+        /// The resolution of the clocks.
         step: Duration = "15ms", "1us..10s";
     }
 }
 
-pub const ABOUT: &str = "For `lasts` the host's clocks show multiples of `step`, rounded down, and \
-                         its timers ring on that grid.";
+pub const ABOUT: &str = "Rounds the host's clocks down to multiples of `step` for `lasts`. Its timers fire only at \
+     those multiples.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", steps of {}", show(p.step));

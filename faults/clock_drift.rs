@@ -1,13 +1,13 @@
-//! The host's oscillator runs fast or slow for a while: a crystal that is hot, a virtual machine that
-//! is starved of ticks. Both of its clocks go on from where they stood, at another rate, and what
-//! waits for a time on them waits for that time on them: longer or shorter than the others believe.
+//! Makes the host's oscillator run fast or slow, as with a hot crystal or a virtual machine that
+//! misses ticks. Both clocks continue from their current values at the new rate. Timers follow the
+//! drifting clocks, so they fire early or late as seen from other hosts.
 //!
-//! Drifts that overlap on a host add up with each other and with the clock's own from the profile;
-//! each takes back only its own. What was gained or lost stays: only the rate returns to what it was.
-//! An effect is a reading of a clock that drifts, a timer that is set on it, or one that waited already.
+//! Overlapping drifts add to each other and to the profile's drift, and each fault removes only its
+//! own. When the fault ends the rate is restored, but the accumulated offset remains. Each read of
+//! a drifting clock, and each timer that is set on it or was already pending, counts as an effect.
 //!
-//! Left out: slewing by NTP, and cores whose counters disagree. Source: Jepsen's `clock-skew`, and
-//! the drift bounds that leases are reckoned with.
+//! Not modelled: NTP slewing, and cores whose counters disagree. Sources: Jepsen's `clock-skew`;
+//! the drift bounds that leases assume.
 
 use host::unit::{Ratio, show_ratio};
 use seed::fault::Fault;
@@ -15,14 +15,14 @@ use seed::fault::Fault;
 use crate::{Selected, each};
 
 host::settings! {
-    /// How a clock goes.
+    /// Whether a clock runs fast or slow.
     pub enum Pace { Fast = "fast", Slow = "slow" }
 
     /// The parameters of `clock_drift`.
     pub struct Params {
-        /// By how much the clocks run fast or slow.
+        /// The drift, as a fraction of the normal rate.
         by: Ratio = "0.1%", "0%..50%";
-        /// Which of the two.
+        /// Whether the clocks run fast or slow.
         direction: Pace = "fast";
     }
 }

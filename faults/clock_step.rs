@@ -1,12 +1,12 @@
-//! The host's wall clock jumps by `by`, forwards or backwards, and when the fault ends it jumps back
-//! by as much: somebody sets the time, and NTP or somebody else sets it right. The monotonic clock
-//! does not notice. A node that reckons leases or timeouts with the wall clock is found out.
+//! Steps the host's wall clock forwards or backwards by `by`, and steps it back when the fault
+//! ends, as when the time is set wrongly and NTP or an operator corrects it. The monotonic clock is
+//! unaffected. This exposes nodes that measure leases or timeouts with the wall clock.
 //!
-//! Jepsen's `bump` never jumps back; with `lasts` at zero this one does so only at the heal. Jumps
-//! that overlap add up, and each takes back only its own. An effect is a reading of the wall clock
-//! while it is off; on a node that never reads it there is none.
+//! Jepsen's `bump` never steps back. With `lasts` set to zero, this fault steps back only at the
+//! heal. Overlapping steps add up, and each fault removes only its own. Each read of the wall clock
+//! while it is offset counts as an effect, so a node that never reads it has none.
 //!
-//! Left out: slewing, leap seconds, clocks that are set by small steps.
+//! Not modelled: slewing, leap seconds, and adjustment in small steps.
 
 use std::time::Duration;
 
@@ -16,20 +16,20 @@ use seed::fault::Fault;
 use crate::{Selected, each};
 
 host::settings! {
-    /// Where a clock jumps to.
+    /// The direction of a clock step.
     pub enum Way { Forwards = "forwards", Backwards = "backwards" }
 
     /// The parameters of `clock_step`.
     pub struct Params {
         /// How far the wall clock jumps.
         by: Duration = "1s", "0ns..24h";
-        /// Where to.
+        /// The direction of the jump.
         direction: Way = "forwards";
     }
 }
 
-pub const ABOUT: &str = "The host's wall clock jumps by `by`, and back after `lasts`; its monotonic \
-                         clock does not notice.";
+pub const ABOUT: &str = "The host's wall clock jumps by `by`, and jumps back after `lasts`. The monotonic clock is \
+     unaffected.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", {} {}", show(p.by), p.direction.word());

@@ -1,11 +1,14 @@
-//! The host's wall clock jumps to and fro: forwards by `by`, back after `period`, and so on, as when two
-//! daemons set the time against each other. The monotonic clock does not notice. What reckons with
-//! two readings of the wall clock is found out far more often than by one step, for every other
+//! Repeatedly steps the host's wall clock forwards by `by` and back again after `period`, as when
+//! two daemons compete to set the time. The monotonic clock is unaffected. This exposes code that
+//! subtracts two wall clock readings far more often than a single step does, because every other
 //! interval has the wrong sign.
 //!
-//! When it ends the clock is where it would have been. Jumps of several faults add up, and each takes
-//! back only its own. An effect is a reading of the wall clock while it is off. Left out: jumps that
-//! differ. Source: Jepsen's `strobe` (4 ms to 262 s, every 1 ms to 1 s).
+//! When the fault ends, the clock has no remaining offset. Steps of overlapping faults add up, and
+//! each fault removes only its own. Each read of the wall clock while it is offset counts as an
+//! effect.
+//!
+//! Not modelled: steps of varying size. Source: Jepsen's `strobe` (4 ms to 262 s, every 1 ms to 1
+//! s).
 
 use std::time::Duration;
 
@@ -19,13 +22,13 @@ host::settings! {
     pub struct Params {
         /// How far the wall clock jumps.
         by: Duration = "200ms", "1us..24h";
-        /// From one jump to the next.
+        /// The interval between jumps.
         period: Duration = "10ms", "1ms..1h";
     }
 }
 
-pub const ABOUT: &str = "For `lasts` the host's wall clock jumps forwards by `by` and back again, \
-                         every `period`; its monotonic clock does not notice.";
+pub const ABOUT: &str = "For `lasts`, the host's wall clock alternately jumps forwards by `by` and back, once every \
+     `period`. The monotonic clock is unaffected.";
 
 pub fn make(p: Params) -> impl Fault {
     p

@@ -1,33 +1,33 @@
-//! Both of the host's clocks stand still for a while, as in a virtual machine that is put aside without
-//! being told, or whose clock source stops while it is migrated: afterwards the machine believes that no
-//! time has passed. With `process = "stops"` nothing runs on it meanwhile, with `"runs"` everything does but
-//! what waits for a time.
+//! Stops both of the host's clocks, as when a virtual machine is suspended without notice or its
+//! clock source stops during migration. Afterwards the clocks show that no time has passed. With
+//! `process = "stops"` the process is paused too. With `"runs"` it keeps running, but its timers do
+//! not fire.
 //!
-//! No bound on drift covers that: a leader that counts a lease on such a clock reads under it after it
-//! has ended for everybody else, and is right to believe in it. A scenario with leases has to show
-//! that, or leave this fault out. What the clocks lacked they lack for good. Stops nest.
-//! An effect is a reading of a clock that stands, a timer that waits for it, or a task that is held up.
+//! No drift bound covers this fault. A correct leader that measures its lease on such a clock keeps
+//! serving reads after the lease has expired on all other hosts. A scenario with leases must expect
+//! that or omit this fault. The clocks never regain the lost time. Overlapping suspensions nest.
+//! Each read of a stopped clock, timer that waits for it, or delayed task counts as an effect.
 //!
-//! Left out: a wall clock that the hypervisor sets right afterwards (`clock_step`), and a machine that
-//! knows how long it slept (`suspend`).
+//! See `clock_step` for a wall clock that the hypervisor corrects afterwards, and `suspend` for a
+//! host whose clocks count the suspended time.
 
 use seed::fault::{Control, Fault};
 
 use crate::{Selected, each};
 
 host::settings! {
-    /// What the process does meanwhile.
+    /// Whether the process runs while the clocks are stopped.
     pub enum Process { Stops = "stops", Runs = "runs" }
 
     /// The parameters of `clock_suspended`.
     pub struct Params {
-        /// Whether the node stands still with the clocks.
+        /// Whether the process is paused while the clocks are stopped.
         process: Process = "stops";
     }
 }
 
-pub const ABOUT: &str = "The host's clocks stand still for `lasts`, and by default its process with \
-                         them; afterwards they lack that time.";
+pub const ABOUT: &str = "Stops the host's clocks for `lasts`, and by default its process too. Afterwards the clocks \
+     stay behind by that time.";
 
 pub fn make(p: Params) -> impl Fault {
     let stops = p.process == Process::Stops;

@@ -1,13 +1,14 @@
-//! A share of the streams between the selected hosts (`on`) and the others is reset, in the middle of
-//! whatever was on its way: a load balancer that restarts, an operator's `tcpkill`. Both ends see it at
-//! once; frames under way are gone, and neither side knows how many of its last ones were read.
+//! Resets a fraction of the stream connections between the selected hosts (`on`) and the others, as
+//! when a load balancer restarts or an operator runs `tcpkill`. Both ends see the reset
+//! immediately. Messages in flight are lost, and neither side can tell how many of its last
+//! messages were read.
 //!
-//! With `every` this is repeated for as long as the fault lasts, so that what was dialled anew is reset
-//! too; without, it happens once. With `direction` only connections that were dialled by the selected
-//! hosts, or by the others, are hit. An effect is a connection that was reset. There is nothing to undo.
+//! With `every`, the reset repeats while the fault lasts, so new connections are reset too.
+//! Otherwise it happens once. `direction` restricts it to connections opened by the selected hosts,
+//! or by the others. Each reset connection counts as an effect. There is nothing to undo.
 //!
-//! Left out: resets that only one side hears (`link_half_open` has the silence). Source: RFC 793,
-//! FoundationDB's connection failures.
+//! Not modelled: resets that only one side sees (`link_half_open` models silent failure). Sources:
+//! RFC 793; FoundationDB's connection failures.
 
 use std::time::Duration;
 
@@ -19,22 +20,23 @@ use crate::{Direction, Others, Place, Sides};
 host::settings! {
     /// The parameters of `connection_reset`.
     pub struct Params {
-        /// The share of the connections that is reset.
+        /// The fraction of connections to reset.
         share: Ratio = "100%";
-        /// How long until it happens again; zero: it happens once.
+        /// The interval between resets. Zero means a single reset.
         every: Duration = "0ns", "0ns..1h";
-        /// Which connections: all between the two sides, those that the selected hosts dialled, or
-        /// those that the others did.
+        /// The affected connections: all between the two sides, those opened by the selected hosts,
+        /// or those opened by the others.
         direction: Direction = "both";
-        /// Who is on the other side: the other nodes, the clients, or all of them.
+        /// The hosts on the other side: the other nodes, the clients, or both.
         others: Others = "nodes";
-        /// In the place of `on`: one link, ["n1", "n3"], or all between groups, [["n1", "n2"], ["n3"]].
+        /// Instead of `on`: one link, ["n1", "n3"], or all links between groups, [["n1", "n2"],
+        /// ["n3"]].
         between: seed::plan::Between = "";
     }
 }
 
-pub const ABOUT: &str = "A share of the connections between the selected hosts and the others is \
-                         reset, once or again and again for `lasts`.";
+pub const ABOUT: &str = "Resets a fraction of the connections between the selected hosts and the others, once or \
+     repeatedly for `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
     p

@@ -1,14 +1,15 @@
-//! Somebody else has a share of the host's cores: a hypervisor that oversold them, a neighbour in the
-//! same cgroup, a backup job. Time goes by in quanta; in each of them a thread's core is either its
-//! own or not. A thread that is woken in a quantum that is not its own runs at its end, so heartbeats
-//! leave late and are read late, and nothing else is wrong with the host: its clocks, its disk and
-//! its links go on. Work with a price goes at the speed of what is left.
+//! Takes away a fraction of the host's CPU time, as an oversubscribed hypervisor, a neighbour in
+//! the same cgroup or a backup job does. Time is divided into quanta, and a thread's core is either
+//! available or stolen for a whole quantum. A thread woken in a stolen quantum runs when the
+//! quantum ends, so heartbeats are sent and read late. Clocks, disk and links are unaffected. Work
+//! with a modelled CPU cost proceeds at the speed of the remaining CPU time.
 //!
-//! Which quanta of which thread are taken is drawn by the line, the host, the thread and the quantum.
-//! Where such faults overlap the greatest share counts; each takes back only its own. An effect is a
-//! task that was woken in vain.
+//! The stolen quanta are chosen randomly, keyed by plan entry, host, thread and quantum. If faults
+//! overlap, the largest `share` applies, and each fault removes only its own. Each task that is
+//! woken but cannot run counts as an effect.
 //!
-//! Left out: a poll that is interrupted; threads that share a core. Source: `steal` of /proc/stat.
+//! Not modelled: preemption in the middle of a poll, and threads that share a core. Source: `steal`
+//! in /proc/stat.
 
 use std::time::Duration;
 
@@ -20,15 +21,15 @@ use crate::{Selected, each};
 host::settings! {
     /// The parameters of `cpu_steal`.
     pub struct Params {
-        /// The share of the cores' time that goes to somebody else.
+        /// The fraction of CPU time that is stolen.
         share: Ratio = "50%", "1%..95%";
-        /// For how long a core is taken at a time.
+        /// How long a core is stolen at a time.
         quantum: Duration = "10ms", "100us..10s";
     }
 }
 
-pub const ABOUT: &str = "For `lasts` a share of the host's cores goes to somebody else, in quanta: \
-                         its threads run late, its clocks, disk and links do not.";
+pub const ABOUT: &str = "Steals a fraction of the host's CPU time, in quanta, for `lasts`. Its threads run late. Its \
+     clocks, disk and links are unaffected.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", {} in quanta of {}", show_ratio(p.share), show(p.quantum));

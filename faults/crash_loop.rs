@@ -1,12 +1,13 @@
-//! The process dies, its supervisor starts it again, and after a while it dies anew, for as long as
-//! `lasts`: a bad release, a request of death that clients repeat, a leak that the OOM killer ends.
-//! A node has to come up clean every time, and a cluster has to live with a member that joins, does
-//! half of its work and goes.
+//! Repeatedly crashes and restarts the process for `lasts`, as with a bad release, a fatal request
+//! that clients retry, or a leak that triggers the OOM killer. The node must recover cleanly every
+//! time, and the cluster must tolerate a member that joins, does part of its work and disappears.
 //!
-//! `down` is the supervisor's pause. How long it is up, its boot included, is drawn each time between
-//! half of `up` and `up`, keyed by the line, the host and how often it has been started. When the
-//! fault ends it is started for good. It nests with `crash`, `power_loss` and `stop` on the same
-//! host. Left out: pauses that grow, as Kubernetes' CrashLoopBackOff has them; what a disk forgets.
+//! `down` is the supervisor's restart delay. Each uptime, including boot, is sampled between half
+//! of `up` and `up`, keyed by plan entry, host and restart count. When the fault ends, the process
+//! is started and stays up. The fault nests with `crash`, `power_loss` and `stop` on the same host.
+//!
+//! Not modelled: growing restart delays, as in Kubernetes' CrashLoopBackOff, and the loss of
+//! unsynced data.
 
 use std::time::Duration;
 
@@ -18,16 +19,15 @@ use crate::names;
 host::settings! {
     /// The parameters of `crash_loop`.
     pub struct Params {
-        /// The longest time between a start and the next crash; drawn from half of this on.
+        /// The maximum time from a start to the next crash. The minimum is half of this.
         up: Duration = "300ms", "1ms..1h";
-        /// From a crash to the next start.
+        /// The time from a crash to the next start.
         down: Duration = "50ms", "1ms..1h";
     }
 }
 
-pub const ABOUT: &str = "For `lasts` the process dies again and again: `down` after each crash it is \
-                         started, and after a drawn time of up to `up` it crashes; its page cache \
-                         survives.";
+pub const ABOUT: &str = "Crashes the process repeatedly for `lasts`. It restarts `down` after each crash, and \
+     crashes again after a random time of up to `up`. The page cache survives.";
 
 pub fn make(p: Params) -> impl Fault {
     p
@@ -44,7 +44,8 @@ impl Fault for Params {
         format!("{}, up to {up} up and {down} down", names(control, hosts))
     }
 
-    /// Numbers count turns, and within a turn the hosts; odd turns start, even ones crash.
+    /// `number` is `step * hosts.len() + host index`. Odd steps start the process, even steps crash
+    /// it.
     fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
         let count = hosts.len() as u64;
         let turn = number / count;

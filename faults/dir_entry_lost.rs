@@ -1,14 +1,15 @@
-//! The next power loss while this acts undoes the latest creates, renames and removes of names.
-//! With `reach = "unsynced"` those that no sync of the folder has covered: at least one of them, if
-//! there are any, while a plain `power_loss` often leaves all. With `synced` the folder's syncs lie
-//! meanwhile, so that names go that somebody had made durable; when the fault ends without a power
-//! loss they are durable after all. Data is as durable as it was: a synced file may have lost its
-//! name, and an old name may be back.
+//! Makes the next power loss during this fault undo the latest creates, renames and unlinks. With
+//! `reach = "unsynced"`, it undoes operations not covered by a directory fsync: at least one if
+//! there are any, whereas a plain `power_loss` often keeps them all. With `synced`, directory
+//! fsyncs also succeed without persisting anything, so fsynced operations can be lost too. They
+//! become durable if the fault ends without a power loss. File data is as durable as before, but an
+//! fsynced file may lose its name, and an old name may reappear.
 //!
-//! It loses no power itself. `synced` draws on the budget `forgets` of `[tolerates]`, and a host beyond it is
-//! spared. An effect is an operation that was undone, or a sync of the folder that lied.
+//! This fault does not cause a power loss itself. `synced` counts against the `forgets` budget of
+//! `[tolerates]`, and hosts over the budget are skipped. Each undone operation or ineffective
+//! directory fsync counts as an effect.
 //!
-//! Left out: names that are lost out of order. Source: ALICE (Pillai et al., OSDI 2014).
+//! Not modelled: directory operations lost out of order. Source: ALICE (Pillai et al., OSDI 2014).
 
 use host::settings::Text;
 use seed::fault::{Fault, Trouble};
@@ -16,18 +17,18 @@ use seed::fault::{Fault, Trouble};
 use crate::troubled;
 
 host::settings! {
-    /// Which names go.
+    /// The directory operations that can be lost.
     pub enum Reach { Unsynced = "unsynced", Synced = "synced" }
 
     /// The parameters of `dir_entry_lost`.
     pub struct Params {
-        /// Only operations that were not synced, or synced ones as well.
+        /// Whether only unsynced directory operations are lost, or fsynced ones too.
         reach: Reach = "unsynced";
     }
 }
 
-pub const ABOUT: &str = "The next power loss undoes the host's latest creates, renames and removes \
-                         of files, `synced` ones too if it says so.";
+pub const ABOUT: &str = "The next power loss undoes the host's latest file creates, renames and unlinks. If `reach` \
+     is `synced`, this includes fsynced ones.";
 
 pub fn make(p: Params) -> impl Fault {
     let synced = p.reach == Reach::Synced;

@@ -1,14 +1,15 @@
-//! The host's disk is slow by episodes that come and go: firmware that retries, a drive that
-//! remaps, a hot one that throttles. For a while everything that it submits to the device takes
-//! `least` to `most` times as long, then all is well for a while, again and again until the fault
-//! ends. Episodes last up to `episode` and good times up to `calm`, a tenth of that at least; each
-//! factor and length is drawn, by time alone and not by what is asked of the device. It begins with
-//! an episode.
+//! Makes the host's disk intermittently slow, as when firmware retries, a drive remaps sectors or a
+//! hot drive throttles. During a slow episode, every device job takes `least` to `most` times as
+//! long. Slow episodes alternate with normal periods until the fault ends, starting with an
+//! episode. Episodes last up to `episode` and normal periods up to `calm`, and at least a tenth of
+//! that. Factors and lengths are random and depend only on time, not on the I/O submitted.
 //!
-//! A job takes the factor of the moment at which it was submitted, and holds up what queues behind
-//! it. Where several lines act, the worst counts. An effect is a job that took longer. Left out: a
-//! device that is slow all the time (`disk_slow`) or does nothing (`disk_stall`), and pages that
-//! the cache serves. Source: Gunawi et al., FAST 2018 (fail-slow at scale).
+//! A job uses the factor in force when it was submitted, and delays the jobs queued after it. If
+//! faults overlap, the largest factor applies. Each slowed job counts as an effect. Reads served
+//! from the page cache are unaffected.
+//!
+//! See `disk_slow` for a constantly slow device, and `disk_stall` for a stalled one. Source: Gunawi
+//! et al., FAST 2018 (fail-slow at scale).
 
 use std::time::Duration;
 
@@ -21,19 +22,19 @@ use crate::troubled;
 host::settings! {
     /// The parameters of `disk_fail_slow`.
     pub struct Params {
-        /// How many times slower an episode is at least.
+        /// The minimum slowdown factor of an episode.
         least: u64 = "10", "2..10000";
-        /// How many times slower at most.
+        /// The maximum slowdown factor of an episode.
         most: u64 = "100", "2..10000";
-        /// How long an episode lasts at most.
+        /// The maximum length of a slow episode.
         episode: Duration = "200ms", "1ms..1h";
-        /// How long a good time lasts at most.
+        /// The maximum length of a normal period between episodes.
         calm: Duration = "500ms", "1ms..1h";
     }
 }
 
-pub const ABOUT: &str =
-    "The host's disk is many times slower in episodes that come and go for `lasts`.";
+pub const ABOUT: &str = "For `lasts`, the host's disk alternates between normal speed and episodes in which it is \
+     many times slower.";
 
 pub fn make(p: Params) -> impl Fault {
     let factor = (p.least.min(p.most), p.least.max(p.most));

@@ -1,13 +1,12 @@
-//! Somebody else fills the host's disk: `leaves` bytes are free when it begins and no more come from
-//! outside. A write that needs more room is refused as a whole with `StorageFull` and leaves nothing;
-//! overwriting in place needs none, and what the node removes or cuts makes room that it may use.
-//! After `lasts` the room is there again.
+//! Fills the host's disk, as another process might, leaving `leaves` bytes free. A write that needs
+//! more space fails with `StorageFull` and writes nothing. Overwriting in place needs no space, and
+//! the node can free space by removing or truncating files. The space is restored after `lasts`.
 //!
-//! Where such faults overlap, the lowest limit counts; each takes back only its own. An effect is a
-//! write that was refused.
+//! If faults overlap, the lowest limit applies, and each fault removes only its own. Each rejected
+//! write counts as an effect.
 //!
-//! Left out: names and empty files, which need no room here; write-back that fails long after the
-//! write was taken (delayed allocation); quotas.
+//! Not modelled: space used by directory entries and empty files, write-back that fails long after
+//! the write was accepted (delayed allocation), and quotas.
 
 use host::unit::{Size, show_size};
 use seed::fault::Fault;
@@ -17,13 +16,13 @@ use crate::{Selected, each};
 host::settings! {
     /// The parameters of `disk_full`.
     pub struct Params {
-        /// How much room is left when it begins.
+        /// The free space when the fault starts.
         leaves: Size = "0B";
     }
 }
 
-pub const ABOUT: &str = "The host's disk has no room beyond `leaves` for `lasts`: writes that need \
-                         more are refused and leave nothing; removing files makes room.";
+pub const ABOUT: &str = "Limits the free space on the host's disk to `leaves` for `lasts`. Writes that need more \
+     fail and write nothing. Removing files frees space.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", {} left", show_size(p.leaves));

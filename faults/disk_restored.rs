@@ -1,19 +1,21 @@
-//! The host gets its disk back as it was `lasts` ago: somebody restores a snapshot of the volume,
-//! or a virtual machine. What is durable when the fault begins is kept aside (its bytes are shared,
-//! not copied); when it ends the host loses power, gets that disk and is started.
+//! Rolls the host's disk back by `lasts`, as when a snapshot of the volume or virtual machine is
+//! restored. The durable data is snapshotted when the fault starts (its bytes are shared, not
+//! copied). When the fault ends, the host loses power and restarts from that snapshot.
 //!
-//! What was promised in between is forgotten, votes included, so this draws on the budget
-//! `forgets` of `[tolerates]`; a host beyond it is spared. An effect is a disk that was put back. Left out: a
-//! restore of some files only, and one onto another host. Source: Jepsen's snapshot and restore of
-//! files; issues of etcd after restored members.
+//! Everything acknowledged in between is lost, including votes, so this fault counts against the
+//! `forgets` budget of `[tolerates]`. Hosts over the budget are skipped. Each restored disk counts
+//! as an effect.
+//!
+//! Not modelled: restoring only some files, or restoring onto another host. Sources: Jepsen's file
+//! snapshot and restore; etcd issues about restored members.
 
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
 use crate::{Selected, each};
 
-pub const ABOUT: &str = "After `lasts` the host loses power and comes back with its disk as it was \
-                         when the fault began.";
+pub const ABOUT: &str = "After `lasts`, the host loses power and restarts with its disk as it was when the fault \
+     started.";
 
 pub fn make(_: NoParams) -> impl Fault {
     each(Selected, "", |c, h| c.copy_disk(h), |c, h| c.restore_disk(h)).over("disk_restored")

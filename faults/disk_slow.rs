@@ -1,12 +1,12 @@
-//! The host's device works at a fraction of its speed: a RAID that rebuilds, a neighbour on the same
-//! volume, a drive that throttles when it is hot. Everything that reaches the device takes `factor`
-//! times as long, what is under way as well; copies to the page cache do not.
+//! Slows the host's device, as with a RAID rebuild, a neighbour on the same volume or thermal
+//! throttling. Every device job takes `factor` times as long, including jobs in progress. Copies to
+//! the page cache are unaffected.
 //!
-//! Where several hosts share a device, all of them are slow. Where such faults overlap, the slowest
-//! counts; each takes back only its own. An effect is a device job that was under way when it began
-//! or was submitted meanwhile.
+//! All hosts that share the device are affected. If faults overlap, the largest factor applies, and
+//! each fault removes only its own. Each device job in progress at the start or submitted during
+//! the fault counts as an effect.
 //!
-//! Left out: a device that does not answer at all (`disk_stall`), and errors.
+//! This fault causes no I/O errors. See `disk_stall` for a device that stops responding.
 
 use seed::fault::Fault;
 

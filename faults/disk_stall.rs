@@ -1,11 +1,11 @@
-//! The host's device makes no progress for a while and then does all that it was asked: firmware
-//! that collects garbage, a controller that retries, a cloud volume out of credits. Nothing fails
-//! and nothing is lost; syncs just do not return. Reads that the page cache serves are not held up.
+//! Stalls the host's device, which later completes all pending I/O. Models firmware garbage
+//! collection, controller retries or a cloud volume out of credits. Nothing fails or is lost, but
+//! fsyncs block. Reads served from the page cache are not delayed.
 //!
-//! Where several hosts share a device, all of them stall. Stalls nest: the device works again when
-//! the last of them has ended.
+//! All hosts that share the device are affected. If stalls overlap, the device resumes when the
+//! last one ends.
 //!
-//! Left out: devices that are merely slow (`disk_slow`) or full (`disk_full`), and errors.
+//! See `disk_slow` for a slow device, and `disk_full` for a full one.
 
 use seed::fault::Fault;
 use seed::registry::NoParams;

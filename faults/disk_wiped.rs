@@ -1,11 +1,13 @@
-//! The host dies and comes back after `lasts` under the same name with an empty disk: a volume that
-//! was replaced, a container that was scheduled anew without its data. To its node it is a first
-//! start, and yet others remember what it promised.
+//! Takes the host down and restarts it after `lasts` with the same name and an empty disk, as when
+//! a volume is replaced or a container is rescheduled without its data. The node starts as if for
+//! the first time, but its peers still rely on what it acknowledged.
 //!
-//! It has forgotten everything, so this draws on the budget `forgets` of `[tolerates]`; a host beyond it is
-//! spared, and does not even go down. An effect is a host whose process ended or whose disk had
-//! something on it. Left out: a disk that comes back old (`disk_restored`), and one that is never
-//! replaced. Source: FoundationDB's RebootAndDelete.
+//! All of the node's state is lost, so this fault counts against the `forgets` budget of
+//! `[tolerates]`. Hosts over the budget are skipped and stay up. Each host whose process was killed
+//! or whose disk held data counts as an effect.
+//!
+//! Not modelled: a disk that is never replaced. See `disk_restored` for a disk with old contents.
+//! Source: FoundationDB's RebootAndDelete.
 
 use seed::fault::Fault;
 use seed::registry::NoParams;

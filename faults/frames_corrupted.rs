@@ -1,11 +1,13 @@
-//! Frames between the selected hosts (`on`) and the others are damaged: a switch with bad memory, a
-//! broken offload. Of the damaged ones the share `caught` is found by the layers below (Ethernet's and
-//! TCP's checksums): a stream sends them again after its retransmission timeout, a datagram is lost. The
-//! rest arrive with one byte changed, anywhere in the frame, and whoever receives them has to notice.
+//! Corrupts messages between the selected hosts (`on`) and the others, as a switch with bad memory
+//! or a broken offload does. Ethernet and TCP checksums detect the fraction `caught` of them: a
+//! stream retransmits these after its retransmission timeout, and a datagram is lost. The rest
+//! arrive with one byte changed at any position, which the receiver must detect.
 //!
-//! An effect is a damaged frame, caught or not. Left out: bursts longer than a byte, frames cut short or
-//! glued together, damage to requests to connect and to resets. Source: Stone and Partridge, "When the
-//! CRC and TCP checksum disagree" (2000); `tc netem corrupt`.
+//! Each corrupted message counts as an effect, whether or not it is caught.
+//!
+//! Not modelled: bursts longer than a byte, truncated or merged messages, and corruption of
+//! connection requests and resets. Sources: Stone and Partridge, "When the CRC and TCP checksum
+//! disagree" (2000); `tc netem corrupt`.
 
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Control, Fault};
@@ -15,15 +17,16 @@ use crate::each;
 crate::link_settings! {
     /// The parameters of `frames_corrupted`.
     pub struct Params {
-        /// The share of frames that are damaged.
+        /// The fraction of messages that are corrupted.
         share: Ratio = "1%";
-        /// The share of these that the layers below catch.
+        /// The fraction of corrupted messages that network checksums detect.
         caught: Ratio = "50%";
     }
 }
 
-pub const ABOUT: &str = "A share of the frames between the selected hosts and the others is damaged \
-                         for `lasts`: caught below and sent again, or delivered with a byte changed.";
+pub const ABOUT: &str = "Corrupts a fraction of the messages between the selected hosts and the others for `lasts`. \
+     Each is either caught by a network checksum and treated as a lost packet, or delivered with \
+     one byte changed.";
 
 pub fn make(p: Params) -> impl Fault {
     let sides = p.sides();

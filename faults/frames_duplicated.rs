@@ -1,15 +1,15 @@
-//! Frames between the selected hosts (`on`) and the others arrive twice, the second time up to `within`
-//! later. A datagram does so by itself. Inside a stream nothing is ever doubled, for sequence numbers see
-//! to that; what comes again is the beginning of a connection that ended without an answer, up to `within`
-//! after its end and as a connection of its own: a proxy that tries once more, early data of TCP Fast Open
-//! or TLS 1.3. The listener hears somebody whom it heard before, out of date by then, and what it answers
-//! meets nobody. What was answered is not repeated: nobody has a reason to.
+//! Delivers messages between the selected hosts (`on`) and the others twice. A datagram's copy
+//! arrives up to `within` later. Sequence numbers prevent duplicates within a stream. Instead, the
+//! start of a connection that closed without a response is replayed as a new connection, up to
+//! `within` after the close. This models a proxy that retries, or early data in TCP Fast Open or
+//! TLS 1.3. The listener receives stale messages again, and its responses are discarded. A
+//! connection that got a response is not replayed, because there would be no reason to retry it.
 //!
-//! `share` is that of the datagrams, and of the streams that are dialled while the fault lasts. A copy
-//! that has not come when the fault ends never comes. An effect is a frame that came again.
+//! `share` applies to datagrams, and to streams opened during the fault. Copies still pending when
+//! the fault ends are dropped. Each duplicate message counts as an effect.
 //!
-//! Left out: what a listener sends on a stream is never doubled. Source: `tc netem duplicate`, RFC 7413
-//! section 6.3, RFC 8446 section 8, VOPR's packet replay.
+//! Not modelled: duplicates of what a listener sends on a stream. Sources: `tc netem duplicate`,
+//! RFC 7413 section 6.3, RFC 8446 section 8, VOPR's packet replay.
 
 use std::time::Duration;
 
@@ -21,15 +21,15 @@ use crate::each;
 crate::link_settings! {
     /// The parameters of `frames_duplicated`.
     pub struct Params {
-        /// The share of datagrams, and of dialled streams, that arrive again.
+        /// The fraction of datagrams, and of newly opened streams, that are duplicated.
         share: Ratio = "20%";
-        /// How much later the copy comes, at most.
+        /// The maximum delay of the copy.
         within: Duration = "200ms", "1us..1min";
     }
 }
 
-pub const ABOUT: &str = "A share of the datagrams, and of the streams that are dialled, between the \
-                         selected hosts and the others arrives a second time for `lasts`.";
+pub const ABOUT: &str = "Duplicates a fraction of the datagrams, and of the newly opened streams, between the \
+     selected hosts and the others for `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
     let sides = p.sides();

@@ -1,11 +1,13 @@
-//! Frames between the selected hosts (`on`) and the others overtake each other: there are several ways
-//! through the network, and some take up to `by` longer. Each datagram takes one of them, so datagrams
-//! change places. A stream takes one as a whole, as routers send all packets of a connection the same
-//! way: its frames stay in order, and what an old connection still had to say, its end included, may
-//! arrive after the first words of the next.
+//! Reorders messages between the selected hosts (`on`) and the others by sending some over a route
+//! that takes up to `by` longer. Each datagram is routed separately, so datagrams overtake each
+//! other. A stream uses one route, as routers send all packets of a connection the same way. Its
+//! messages stay in order, but an old connection's last messages and its close may arrive after the
+//! first messages of the next connection.
 //!
-//! `share` is that of the datagrams, and of the connections, that take a longer way. An effect is a frame
-//! that did. Left out: ways that change during a connection. Source: `tc netem reorder`, RFC 2992.
+//! `share` is the fraction of datagrams, and of connections, that take a slower route. Each delayed
+//! message counts as an effect.
+//!
+//! Not modelled: route changes during a connection. Sources: `tc netem reorder`, RFC 2992.
 
 use std::time::Duration;
 
@@ -17,15 +19,15 @@ use crate::each;
 crate::link_settings! {
     /// The parameters of `frames_reordered`.
     pub struct Params {
-        /// The share of datagrams, and of connections, that take a longer way.
+        /// The fraction of datagrams, and of connections, that take a slower route.
         share: Ratio = "20%";
-        /// How much longer, at most.
+        /// The maximum extra delay.
         by: Duration = "50ms", "1us..1min";
     }
 }
 
-pub const ABOUT: &str = "A share of the datagrams, and of the connections as a whole, between the \
-                         selected hosts and the others takes longer and is overtaken, for `lasts`.";
+pub const ABOUT: &str = "Delays a fraction of the datagrams, and of whole connections, between the selected hosts \
+     and the others for `lasts`, so that later ones overtake them.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", {} up to {} late", show_ratio(p.share), show(p.by));

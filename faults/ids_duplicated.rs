@@ -1,14 +1,15 @@
-//! A share of the clients sends every request twice under one number: a proxy that retries by itself, a
-//! client that hedges, a restart that replays its outbox. The copy leaves `after` the first, over a
-//! connection of its own, to the same node or to another, so it may overtake, and it may arrive when
-//! the client is further on. A command must be done once, whichever comes first.
+//! Makes a fraction of the clients send every request twice with the same request ID, as with a
+//! retrying proxy, a hedging client or an outbox replayed after a restart. The copy is sent `after`
+//! the original, on a separate connection, to the same node or another. It may overtake the
+//! original, or arrive after the client's later requests. A command must execute only once,
+//! whichever arrives first.
 //!
-//! It acts on clients, each hit by its own draw with the chance `share`; `on` must find a node, and
-//! says nothing more. The fault only urges, and the load obeys for as long as it lasts. An effect is
-//! a request that was sent twice.
+//! Each client is selected independently with probability `share`. `on` must match a node but is
+//! otherwise ignored. The fault only sets a retry hint, which the workload follows while the fault
+//! lasts. Each request sent twice counts as an effect.
 //!
-//! Left out: answers to copies, which nobody reads; frames that the network doubles. Source: Kafka's
-//! KIP-890 and the duplicates that Jepsen found in Bufstream and Redpanda.
+//! Responses to copies are never read. See `frames_duplicated` for duplication by the network.
+//! Sources: Kafka's KIP-890; the duplicates that Jepsen found in Bufstream and Redpanda.
 
 use std::time::Duration;
 
@@ -24,18 +25,17 @@ host::settings! {
 
     /// The parameters of `ids_duplicated`.
     pub struct Params {
-        /// With which chance each client is hit.
+        /// The probability that a client is affected.
         share: Ratio = "100%";
-        /// How long after the first the copy leaves.
+        /// The delay between the original request and its copy.
         after: Duration = "5ms", "0ns..1min";
-        /// Where the copy goes.
+        /// Whether the copy goes to the same node or another.
         to: To = "same";
     }
 }
 
-pub const ABOUT: &str = "For `lasts` a share of the clients, each by its own draw, sends every \
-                         request a second time under the same number, `after` the first, to the same \
-                         node or another.";
+pub const ABOUT: &str = "For `lasts`, a random fraction of the clients sends every request twice with the same \
+     request ID. The copy is sent `after` the original, to the same node or another.";
 
 pub fn make(p: Params) -> impl Fault {
     let elsewhere = p.to == To::Other;

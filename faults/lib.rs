@@ -1,8 +1,11 @@
-//! Causes. One file is one word that a scenario's `[[fault]]` may name; this list is all of them.
+//! The built-in faults. Each module implements one `kind` that a scenario's `[[fault]]` can name.
 //!
-//! A fault acts on hosts and models, never on the protocol that runs there, so each works for any
-//! node. It keeps nothing between its beginning and its end: it is shared between runs, and faults
-//! overlap, so an end undoes exactly what the beginning did to the same hosts.
+//! A fault acts on hosts and hardware models, never on the protocol under test, so it works with
+//! any node. It keeps no state between its start and its end, because instances are shared between
+//! runs. Faults can overlap, so ending one undoes exactly what its start did to the same hosts.
+//!
+//! A fault's description for the timeline is hashed into the run's digest, so changing that text
+//! changes digests.
 
 use std::sync::Arc;
 
@@ -12,13 +15,13 @@ use seed::fault::{Control, Fault, Shows, Trouble};
 use seed::plan::Between;
 use seed::registry::{Word, fault};
 
-/// Declares and registers the words: each is a file, which says what goes wrong (`ABOUT`) and makes it from
-/// its parameters (`make`). `cargo fmt` looks for files in macros of this name and shape only.
+/// Declares and registers the fault modules. Each has a description (`ABOUT`) and a constructor
+/// (`make`). `cargo fmt` only finds modules inside a macro with this name and shape.
 macro_rules! cfg_if {
     (if #[cfg(all())] { $(mod $word:ident;)* }) => {
         $(mod $word;)*
 
-        /// Every fault.
+        /// Returns the registry entries of all built-in faults.
         pub fn words() -> Vec<Word<Arc<dyn Fault>>> {
             vec![$(fault(stringify!($word), $word::ABOUT, $word::make)),*]
         }
@@ -80,18 +83,19 @@ cfg_if! {
     }
 }
 
-/// Where a fault acts: on hosts, or on directed links (from, to).
+/// The targets of a fault: hosts, or directed links (from, to).
 trait Place: Send + Sync + 'static {
     type At: Copy;
 
-    /// All places, when these hosts were selected; the same at the beginning and at the end.
+    /// Returns the targets for the `selected` hosts. The result is the same at the fault's start
+    /// and end.
     fn all(&self, control: &Control<'_>, selected: &[usize]) -> Vec<Self::At>;
 
-    /// For the story.
+    /// Describes the targets for the timeline.
     fn show(&self, control: &Control<'_>, selected: &[usize]) -> String;
 }
 
-/// The selected hosts themselves.
+/// Targets the selected hosts themselves.
 struct Selected;
 
 impl Place for Selected {
@@ -106,7 +110,8 @@ impl Place for Selected {
     }
 }
 
-/// What an act says of itself: nothing, or whether the place was hit and not spared.
+/// The result of injecting a fault on one target: `()` if it always applies, or a `bool` that is
+/// false if the target was skipped.
 trait Hits {
     fn hits(self) -> bool;
 }
@@ -125,14 +130,16 @@ impl Hits for bool {
 
 type Act<At, R> = Box<dyn Fn(&mut Control<'_>, At) -> R + Send + Sync>;
 
-/// What most faults are: the same is done to each place, and taken back at the end.
+/// A fault that applies the same action to each target and undoes it at the end. Most faults are of
+/// this type.
 struct Each<P: Place> {
     place: P,
-    /// What the story says behind the places.
+    /// The text that follows the targets in the timeline.
     told: String,
     hit: Act<P::At, bool>,
     undo: Act<P::At, ()>,
-    /// The word under which the story says that it is over, where nothing else does.
+    /// The fault kind for the `fault_over` event. Set if no other event shows that the fault has
+    /// ended.
     over: Option<&'static str>,
 }
 
@@ -146,12 +153,12 @@ fn each<P: Place, R: Hits>(
     Each { place, told: told.into(), hit, undo: Box::new(undo), over: None }
 }
 
-/// Cuts all links of a place; they heal at the end.
+/// Returns a fault that partitions all target links and heals them at the end.
 fn cut(place: impl Place<At = (usize, usize)>) -> impl Fault {
     each(place, "", |c, (from, to)| c.cut(from, to), |c, (from, to)| c.heal(from, to))
 }
 
-/// Trouble with the selected hosts' files whose names begin with `under`.
+/// Returns an I/O fault on the selected hosts' files whose names start with `under`.
 fn troubled(
     word: &'static str,
     told: impl Into<String>,
@@ -175,7 +182,7 @@ impl<P: Place> Fault for Each<P> {
         if hit.iter().all(|hit| *hit) {
             return self.place.show(control, hosts) + &self.told;
         }
-        // Only hosts are ever spared.
+        // Only hosts can be skipped, never links, so the results line up with `hosts`.
         let those = |which: bool| {
             let those = hosts.iter().zip(&hit).filter(|(_, hit)| **hit == which);
             names(control, &those.map(|(host, _)| *host).collect::<Vec<_>>())
@@ -196,12 +203,12 @@ impl<P: Place> Fault for Each<P> {
     }
 }
 
-/// The hosts' names, for the story.
+/// Returns the hosts' names, separated by commas, for the timeline.
 fn names(control: &Control<'_>, hosts: &[usize]) -> String {
     hosts.iter().map(|h| control.name(*h)).collect::<Vec<_>>().join(", ")
 }
 
-/// Puts the hosts into an order that the draws decide.
+/// Shuffles `hosts` using `rng`.
 fn shuffle(hosts: &mut [usize], rng: &mut Rng) {
     for i in (1..hosts.len()).rev() {
         hosts.swap(i, rng.below(i as u64 + 1) as usize);
@@ -209,11 +216,11 @@ fn shuffle(hosts: &mut [usize], rng: &mut Rng) {
 }
 
 host::settings! {
-    /// When damage shows.
+    /// When corruption becomes visible to reads.
     pub enum Shown { Now = "now", Restart = "restart", PowerLoss = "power_loss" }
-    /// Of the links between two sides, those both ways, out of the selected hosts, or in to them.
+    /// The direction of the affected links: both ways, out of the selected hosts, or into them.
     pub enum Direction { Both = "both", Out = "out", In = "in" }
-    /// Who is on the other side: the other nodes, the clients, or all of them.
+    /// The hosts on the other side of the affected links: the other nodes, the clients, or both.
     pub enum Others { Nodes = "nodes", Clients = "clients", All = "all" }
 }
 
@@ -227,37 +234,37 @@ impl Shown {
     }
 }
 
-/// ` of wal/`, or nothing where all files are meant.
+/// Returns a suffix such as ` of wal/`, or an empty string if all files are affected.
 fn of(under: &Text) -> String {
     if under.0.is_empty() { String::new() } else { format!(" of {}", under.0) }
 }
 
-/// ` to wal/`, or nothing.
+/// Returns a suffix such as ` to wal/`, or an empty string if all files are affected.
 fn to(under: &Text) -> String {
     if under.0.is_empty() { String::new() } else { format!(" to {}", under.0) }
 }
 
-/// The sides of a fault on links: the selected hosts and others, or groups among the selected ones.
+/// The sides of a link fault: the selected hosts and the others, or groups of the selected hosts.
 struct Sides {
     direction: Direction,
     others: Others,
     between: Between,
 }
 
-/// Declares the parameters of a fault on links: its own, and the two sides.
+/// Declares a link fault's parameters: its own, plus `direction`, `others` and `between`.
 macro_rules! link_settings {
     ($(#[doc = $about:literal])* pub struct Params { $($own:tt)* }) => {
         host::settings! {
             $(#[doc = $about])*
             pub struct Params {
                 $($own)*
-                /// Which frames: all between the two sides, those that the selected hosts send, or those that
-                /// are sent to them.
+                /// The affected messages: all between the two sides, those sent by the selected
+                /// hosts, or those sent to them.
                 direction: crate::Direction = "both";
-                /// Who is on the other side: the other nodes, the clients, or all of them.
+                /// The hosts on the other side: the other nodes, the clients, or both.
                 others: crate::Others = "nodes";
-                /// In the place of `on`: one link, ["n1", "n3"], or all between groups, [["n1", "n2"],
-                /// ["n3"]].
+                /// Instead of `on`: one link, ["n1", "n3"], or all links between groups, [["n1",
+                /// "n2"], ["n3"]].
                 between: seed::plan::Between = "";
             }
         }
@@ -273,7 +280,8 @@ macro_rules! link_settings {
 use link_settings;
 
 impl Sides {
-    /// With that many nodes among that many hosts. Of two groups the earlier is the inside.
+    /// Returns the affected directed links. The first `nodes` of all `hosts` are nodes, the rest
+    /// clients. For each pair of groups, `Out` means from the earlier group to the later one.
     fn links(&self, selected: &[usize], nodes: usize, hosts: usize) -> Vec<(usize, usize)> {
         let others = match self.others {
             Others::Nodes => 0..nodes,
@@ -301,7 +309,8 @@ impl Sides {
         links
     }
 
-    /// For the story, with one of these signs between the sides: both ways, out, in.
+    /// Describes the sides for the timeline, joined by the separator for the direction: both, out
+    /// or in.
     fn told(
         &self,
         control: &Control<'_>,
@@ -347,7 +356,7 @@ mod tests {
     use super::{Between, Direction::*, Others::*, Sides};
 
     #[test]
-    fn links_between_the_sides_are_all_that_is_hit() {
+    fn only_links_between_the_sides_are_affected() {
         let links = |direction, others, selected: &[usize]| {
             Sides { direction, others, between: Between::default() }.links(selected, 4, 6)
         };
@@ -362,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn of_groups_only_the_links_from_one_to_another_are_hit() {
+    fn only_links_between_groups_are_affected() {
         let links = |direction, groups, selected: &[usize]| {
             let between = host::settings::Setting::parse(groups, "").unwrap();
             Sides { direction, others: Nodes, between }.links(selected, 5, 6)
@@ -374,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn each_word_stands_once_explains_itself_and_works_as_it_is() {
+    fn every_fault_is_unique_documented_and_has_valid_defaults() {
         let words = super::words();
         let names: BTreeSet<&str> = words.iter().map(|w| w.word).collect();
         assert_eq!(names.len(), words.len());
@@ -385,10 +394,14 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_direction_is_refused_with_the_nearest_word() {
+    fn misspelt_direction_is_rejected_with_a_suggestion() {
         let partition = super::words().into_iter().find(|w| w.word == "network_partition");
         let written = Params::from([("direction".to_string(), "bot".to_string())]);
-        let (key, why) = partition.expect("a word").make(&written).err().expect("refused");
+        let (key, why) = partition
+            .expect("the fault is registered")
+            .make(&written)
+            .err()
+            .expect("the direction is rejected");
         assert_eq!(key, "direction");
         assert!(why.contains("did you mean `both`"), "{why}");
     }

@@ -1,12 +1,13 @@
-//! The links between the selected hosts (`on`) and the others go down and come up again, over and over:
-//! a loose cable, an interface that renegotiates. Each `period` begins with a time without a link, `down`
-//! of it; then everything works until the next.
+//! Repeatedly takes the links between the selected hosts (`on`) and the others down and up, as a
+//! loose cable or a renegotiating interface does. The links are down for the first `down` fraction
+//! of each `period`, and up for the rest.
 //!
-//! It is a cut that comes and goes (`network_partition`): frames vanish and are repeated with growing
-//! delay, so a stream may miss every time at which the link is up. Cuts nest, and the end takes back its
-//! own only, whichever half of the period it comes in. An effect is a frame or request that vanished.
+//! This is an intermittent `network_partition`. Dropped messages are retransmitted with growing
+//! delay, so a stream may miss every interval in which the link is up. Partitions nest, and the
+//! fault removes only its own, in whichever part of the period it ends. Each dropped message or
+//! connection request counts as an effect.
 //!
-//! Left out: periods that vary; several lines with other periods do that. Source: flapping links in
+//! To vary the period, combine several faults with different periods. Source: flapping links in
 //! Alquraan et al., "An analysis of network-partitioning failures" (OSDI 2018).
 
 use std::time::Duration;
@@ -19,15 +20,15 @@ use crate::Place;
 crate::link_settings! {
     /// The parameters of `link_flaps`.
     pub struct Params {
-        /// From one loss of the link to the next.
+        /// The time from the start of one outage to the start of the next.
         period: Duration = "200ms", "1ms..1h";
-        /// The share of each period without a link.
+        /// The fraction of each period during which the links are down.
         down: Ratio = "50%", "1%..99%";
     }
 }
 
 pub const ABOUT: &str =
-    "The links between the selected hosts and the others go down and up in turn for `lasts`.";
+    "The links between the selected hosts and the others repeatedly go down and up for `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
     p
@@ -49,7 +50,7 @@ impl Fault for Params {
         format!("{}, down {down} of {period}", self.sides().show(control, hosts))
     }
 
-    /// The even ones are losses of the link, the odd ones its returns.
+    /// An even `n` takes the links down, an odd `n` brings them up.
     fn again(&self, control: &mut Control<'_>, hosts: &[usize], n: u64) {
         let lost = n.is_multiple_of(2);
         for (from, to) in self.sides().all(control, hosts) {

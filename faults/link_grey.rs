@@ -1,12 +1,15 @@
-//! Frames between the selected hosts (`on`) and the others take `factor` times as long as usual, and a
-//! share of them is lost: a link that is neither up nor down. With `direction = "out"` or `"in"` only one
-//! way is grey, so requests arrive and answers are late, or the other way round. Health checks pass now
-//! and then.
+//! Makes messages between the selected hosts (`on`) and the others take `factor` times as long, and
+//! drops a fraction of them. The link is neither up nor down, and health checks pass
+//! intermittently. With `direction = "out"` or `"in"` only one direction is degraded, so requests
+//! are on time and responses late, or the reverse.
 //!
-//! Latency is a multiple of the link's median, so the same fault is as grey in a rack as between
-//! continents. Overlapping delays add up, and of losses the highest counts (`link_slow`, `link_lossy`).
-//! An effect is a frame that was delayed, and another if it was lost. Source: Huang et al., "Gray
-//! failure" (HotOS 2017); Gunawi et al., "Fail-slow at scale" (FAST 2018).
+//! The latency is a multiple of the link's median, so the fault is as severe within a rack as
+//! between continents. If faults overlap, delays add up and the highest loss rate applies (as in
+//! `link_slow` and `link_lossy`). A delayed message counts as one effect, and as another if it is
+//! lost.
+//!
+//! Sources: Huang et al., "Gray failure" (HotOS 2017); Gunawi et al., "Fail-slow at scale" (FAST
+//! 2018).
 
 use host::unit::{Rate, Ratio, show_ratio};
 use seed::fault::{Control, Fault};
@@ -16,15 +19,15 @@ use crate::each;
 crate::link_settings! {
     /// The parameters of `link_grey`.
     pub struct Params {
-        /// How many times longer than usual a frame takes.
+        /// The factor by which latency is multiplied.
         factor: u64 = "100", "2..100000";
-        /// The share of frames that are lost.
+        /// The fraction of messages that are lost.
         loss: Ratio = "5%";
     }
 }
 
-pub const ABOUT: &str = "Frames between the selected hosts and the others take many times as long \
-                         for `lasts`, and some are lost.";
+pub const ABOUT: &str = "For `lasts`, messages between the selected hosts and the others take `factor` times as \
+     long, and some are lost.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", {} times slower, {} lost", p.factor, show_ratio(p.loss));

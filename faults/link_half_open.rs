@@ -1,12 +1,13 @@
-//! The connections that there are between the selected hosts (`on`) and the others carry nothing any
-//! more, and nobody is told: the firewall or the address translation between them lost its table. Frames
-//! and resets vanish, the sending kernels repeat them with growing delay and give up in the end; whoever
-//! only listens waits for as long as its own time limits say. New connections work at once.
+//! Silently blocks the existing connections between the selected hosts (`on`) and the others, as
+//! when a firewall or NAT loses its connection table. Messages and resets are dropped. The sender's
+//! kernel retransmits with growing delay and eventually gives up. A side that only receives waits
+//! until its own timeout. New connections work immediately.
 //!
-//! With `direction = "out"` or `"in"` one way of each connection is dead: one side goes on in good faith.
-//! When the fault ends the connections are known again, if they still exist, and what was repeated gets
-//! through. An effect is a frame that vanished. Source: RFC 1122 section 4.2.3.6 on half-open
-//! connections; conntrack tables that overflow.
+//! With `direction = "out"` or `"in"` only one direction of each connection is blocked, so one side
+//! notices nothing. When the fault ends, connections that are still open work again and
+//! retransmissions arrive. Each dropped message counts as an effect.
+//!
+//! Sources: RFC 1122 section 4.2.3.6 on half-open connections; conntrack table overflows.
 
 use seed::fault::{Control, Fault};
 
@@ -18,8 +19,8 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "Connections that exist between the selected hosts and the others silently \
-                         carry nothing for `lasts`; new ones do.";
+pub const ABOUT: &str = "Existing connections between the selected hosts and the others silently drop all traffic \
+     for `lasts`. New connections work.";
 
 pub fn make(p: Params) -> impl Fault {
     let forget = |c: &mut Control<'_>, (a, b)| c.forget_connections(a, b);

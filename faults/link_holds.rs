@@ -1,11 +1,13 @@
-//! What is sent between the selected hosts (`on`) and the others is kept on the way and arrives when the
-//! fault ends, all at once and in order: a switch that buffers while its routes are recomputed, a virtual
-//! machine's network during migration. Nothing is lost. Connections that were given up meanwhile have
-//! their frames delivered all the same, beside those that followed them.
+//! Buffers messages between the selected hosts (`on`) and the others, and delivers them together
+//! and in order when the fault ends. Models a switch that buffers while routes are recomputed, or a
+//! virtual machine's network during migration. Nothing is lost. Messages of connections abandoned
+//! in the meantime are still delivered, alongside those of newer connections.
 //!
-//! Requests to connect are repeated, as if the link were cut. An effect is a frame that was kept, or a
-//! request that was not let through. Left out: that a sender gives up what is kept too long, buffers that
-//! overflow. Source: turmoil's `hold` and `release`; the pause of a live migration.
+//! Connection requests are retransmitted, as during a partition. Each buffered message or blocked
+//! connection request counts as an effect.
+//!
+//! Not modelled: senders that time out on buffered data, and buffer overflow. Sources: turmoil's
+//! `hold` and `release`; the pause of a live migration.
 
 use seed::fault::Fault;
 
@@ -17,8 +19,8 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "Frames between the selected hosts and the others are kept on the way for \
-                         `lasts`, and then arrive all at once.";
+pub const ABOUT: &str = "Holds messages between the selected hosts and the others in the network for `lasts`, then \
+     delivers them all together.";
 
 pub fn make(p: Params) -> impl Fault {
     each(p.sides(), ", kept", |c, (a, b)| c.hold_link(a, b), |c, (a, b)| c.release_link(a, b))

@@ -1,13 +1,13 @@
-//! Frames between the selected hosts (`on`) and the others are lost with the share `loss`: a bad
-//! cable, a port that drops under load. A stream's frame is sent again after a timeout that doubles,
-//! so loss is delay, and those behind it wait; a datagram is gone.
+//! Drops the fraction `loss` of the messages between the selected hosts (`on`) and the others, as a
+//! bad cable or an overloaded port does. A stream retransmits after a timeout that doubles each
+//! time, so a loss delays that message and all later ones. A datagram is lost permanently.
 //!
-//! Where such faults overlap on a link, or the link is lossy by itself, the highest share counts;
-//! each takes back only its own. Clients are spared unless `others` says otherwise, as in
-//! `network_partition`. An effect is a frame that was lost at least once.
+//! If faults overlap on a link, or the link is already lossy, the highest loss rate applies, and
+//! each fault removes only its own. As in `network_partition`, clients are unaffected, unless
+//! `others` includes them. Each message lost at least once counts as an effect.
 //!
-//! Left out: bursts, loss of requests to connect and of resets, frames under way when it begins.
-//! Source: `tc netem loss`, RFC 6298.
+//! Not modelled: bursts, and the loss of connection requests, resets, or messages already in flight
+//! when the fault starts. Sources: `tc netem loss`, RFC 6298.
 
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Control, Fault};
@@ -17,13 +17,13 @@ use crate::each;
 crate::link_settings! {
     /// The parameters of `link_lossy`.
     pub struct Params {
-        /// The share of frames that are lost.
+        /// The fraction of messages that are lost.
         loss: Ratio = "5%";
     }
 }
 
-pub const ABOUT: &str = "A share of the frames between the selected hosts and the others is lost for \
-                         `lasts`: streams send them again, datagrams are gone.";
+pub const ABOUT: &str = "Drops a fraction of the messages between the selected hosts and the others for `lasts`. \
+     Streams retransmit them, and datagrams are lost.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", {} lost", show_ratio(p.loss));

@@ -1,13 +1,13 @@
-//! Frames between the selected hosts (`on`) and the others take longer: a detour, a full buffer in a
-//! switch, a tunnel that is too narrow. `adds` is put on the way of every frame; `bandwidth`, if it
-//! is given, is a ceiling for each link in each direction. Nothing is lost, and a stream's frames
-//! stay in order, also when the fault ends and later frames travel faster.
+//! Delays messages between the selected hosts (`on`) and the others, as a longer route, a full
+//! switch buffer or a low-bandwidth tunnel does. `adds` is added to every message's latency.
+//! `bandwidth`, if set, limits each link in each direction. Nothing is lost, and a stream stays in
+//! order even when the fault ends and later messages travel faster.
 //!
-//! Where such faults overlap on a link, what they add is summed up and the lowest bandwidth counts;
-//! each takes back only its own. Clients are spared unless `others` says otherwise, as in
-//! `network_partition`. An effect is a frame that was sent over such a link.
+//! If faults overlap on a link, their delays add up and the lowest bandwidth applies. Each fault
+//! removes only its own. As in `network_partition`, clients are unaffected, unless `others`
+//! includes them. Each message sent over a slowed link counts as an effect.
 //!
-//! Left out: jitter beyond the link's own, and frames that are under way when the fault begins or
+//! Not modelled: extra jitter, and changes to messages already in flight when the fault starts or
 //! ends. Source: `tc netem delay` and `rate`.
 
 use std::time::Duration;
@@ -20,15 +20,14 @@ use crate::each;
 crate::link_settings! {
     /// The parameters of `link_slow`.
     pub struct Params {
-        /// How much longer a frame travels.
+        /// The latency added to each message.
         adds: Duration = "20ms", "0ns..1min";
-        /// The bandwidth of each link, at most; zero leaves it as it is.
+        /// The bandwidth limit of each link. Zero leaves it unchanged.
         bandwidth: Rate = "0B/s";
     }
 }
 
-pub const ABOUT: &str =
-    "Frames between the selected hosts and the others travel longer for `lasts`.";
+pub const ABOUT: &str = "Delays messages between the selected hosts and the others for `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
     let narrow = match p.bandwidth {

@@ -1,21 +1,23 @@
-//! The nodes fall into two halves that reach each other only through the selected hosts (`on`): these
-//! talk to everybody, the others only to their own half and to them. A partial partition, which a
-//! protocol that forwards nothing sees as two overlapping clusters: with one bridge of five nodes each
-//! half forms a majority with it, and both may elect.
+//! Splits the nodes into two halves that are connected only through the selected hosts (`on`), the
+//! bridge. The bridge reaches every node, and the others reach only their own half and the bridge.
+//! To a protocol that does not forward messages, this partial partition looks like two overlapping
+//! clusters. With five nodes and one bridge, each half forms a majority with the bridge, and both
+//! may elect a leader.
 //!
-//! Who belongs to which half is drawn, by the line of the scenario. Clients reach everybody. Cuts nest,
-//! and the end heals what it cut. An effect is a frame or request that vanished.
+//! The halves are chosen randomly, keyed by the scenario's fault entry. Clients reach every node.
+//! Partitions nest, and the fault removes only its own. Each dropped message or connection request
+//! counts as an effect.
 //!
-//! Left out: bridges that forward. Source: Jepsen's `bridge`; Alfatafta et al., "Toward a generic fault
-//! tolerance technique for partial network partitioning" (OSDI 2020).
+//! Not modelled: bridges that forward traffic. Sources: Jepsen's `bridge`; Alfatafta et al.,
+//! "Toward a generic fault tolerance technique for partial network partitioning" (OSDI 2020).
 
 use seed::fault::{Control, Fault};
 use seed::registry::NoParams;
 
 use crate::{Place, cut, names, shuffle};
 
-pub const ABOUT: &str = "The other nodes fall into two halves that reach each other only through the \
-                         selected hosts, for `lasts`.";
+pub const ABOUT: &str = "Splits the unselected nodes into two halves for `lasts`. Both halves reach the selected \
+     hosts, but not each other.";
 
 pub fn make(_: NoParams) -> impl Fault {
     cut(Bridge)
@@ -23,7 +25,8 @@ pub fn make(_: NoParams) -> impl Fault {
 
 struct Bridge;
 
-/// The two halves of the nodes beside the bridge; the same at the beginning and at the end.
+/// Splits the nodes outside `bridge` into two halves. The result is the same at the fault's start
+/// and end.
 fn halves(control: &Control<'_>, bridge: &[usize]) -> (Vec<usize>, Vec<usize>) {
     let mut rest: Vec<usize> = (0..control.nodes()).filter(|h| !bridge.contains(h)).collect();
     shuffle(&mut rest, &mut control.choice("network_bridge"));

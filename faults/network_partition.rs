@@ -1,15 +1,15 @@
-//! The selected hosts (`on`) are cut off from all other nodes; among themselves they still talk.
-//! Cut links are black holes: frames vanish without a reset, senders retry with growing delay. With
-//! `direction = "out"` or `"in"` the cut is one-way, which is the harder half: a leader that nobody
-//! hears and that hears everybody, or a follower that campaigns because it is deaf.
+//! Partitions the selected hosts (`on`) from all other nodes. They still reach each other. Messages
+//! are dropped without a reset, and senders retransmit with growing delay. With `direction = "out"`
+//! or `"in"` the partition is one-way, which is harder to handle: a leader can receive but not
+//! send, or a follower campaigns because it receives nothing.
 //!
-//! With `between` the sides are drawn by hand, and who is not named reaches everybody.
+//! `between` lists the sides explicitly. Hosts that it does not name reach every host.
 //!
-//! Clients reach both sides, as they do when a switch between racks fails; this is what tempts a
-//! stale leader to answer. Cuts nest, so partitions may overlap and each end heals what it cut.
+//! Clients reach both sides, as when a switch between racks fails, so a stale leader has requests
+//! that it might wrongly serve. Partitions may overlap, and each fault removes only its own.
 //!
-//! Left out: links that are merely lossy or slow (`link_lossy`, `link_slow`), and bridges (two halves
-//! that share one host). Shapes after Jepsen's partitioner and madsim's `clog`.
+//! See `link_lossy` and `link_slow` for degraded links, and `network_bridge` for two halves that
+//! share a host. The topologies follow Jepsen's partitioner and madsim's `clog`.
 
 use seed::fault::{Control, Fault};
 use seed::plan::Between;
@@ -19,16 +19,17 @@ use crate::{Direction, Others, Place, Sides, cut};
 host::settings! {
     /// The parameters of `network_partition`.
     pub struct Params {
-        /// Which frames vanish: all between the two sides, those that the selected hosts send, or
-        /// those that are sent to them.
+        /// The dropped messages: all between the two sides, those sent by the selected hosts, or
+        /// those sent to them.
         direction: Direction = "both";
-        /// In the place of `on`: one link, ["n1", "n3"], or all between groups, [["n1", "n2"], ["n3"]].
+        /// Instead of `on`: one link, ["n1", "n3"], or all links between groups, [["n1", "n2"],
+        /// ["n3"]].
         between: Between = "";
     }
 }
 
-pub const ABOUT: &str = "The selected hosts and all other nodes no longer reach each other for \
-                         `lasts`; `direction` makes it one-way.";
+pub const ABOUT: &str = "Partitions the selected hosts from all other nodes for `lasts`. `direction` makes the \
+     partition one-way.";
 
 pub fn make(p: Params) -> impl Fault {
     cut(p)

@@ -1,11 +1,12 @@
-//! The nodes stand in a ring and reach only their nearest neighbours, as many on each side as make a
-//! majority with themselves: everybody sees a majority, and no two see the same one. With five nodes
-//! each reaches the one on its left and the one on its right.
+//! Arranges the nodes in a ring in which each reaches only its nearest neighbours, just enough on
+//! each side to form a majority. Every node sees a majority, and no two see the same one. With five
+//! nodes, each reaches one neighbour on either side.
 //!
-//! The order of the ring is drawn, by the line of the scenario. `on` only says of whom the story tells
-//! it. With three nodes nobody is cut off, for each neighbour is next; with an even number each sees one
-//! more than it needs. Clients reach everybody. Cuts nest, and the end heals what it cut. An effect is a
-//! frame or request that vanished.
+//! The ring order is random, keyed by the scenario's fault entry. `on` only determines which hosts
+//! the timeline attributes the fault to. With three nodes no link is blocked, because all are
+//! neighbours. With an even number, each node reaches one more than it needs. Clients reach every
+//! node. Partitions nest, and the fault removes only its own. Each dropped message or connection
+//! request counts as an effect.
 //!
 //! Source: Jepsen's `majorities-ring`.
 
@@ -14,8 +15,8 @@ use seed::registry::NoParams;
 
 use crate::{Place, cut, shuffle};
 
-pub const ABOUT: &str = "All nodes stand in a ring and reach only their neighbours for `lasts`: each \
-                         sees a majority, and no two the same.";
+pub const ABOUT: &str = "Arranges all nodes in a ring for `lasts`, in which each reaches only its neighbours. Every \
+     node sees a majority, and no two see the same one.";
 
 pub fn make(_: NoParams) -> impl Fault {
     cut(Ring)
@@ -23,7 +24,7 @@ pub fn make(_: NoParams) -> impl Fault {
 
 struct Ring;
 
-/// The directed links between nodes of a ring in this order that are no neighbours.
+/// Returns the directed links between nodes that are not neighbours in `ring`.
 fn strangers(ring: &[usize]) -> Vec<(usize, usize)> {
     let nodes = ring.len();
     let near = (nodes / 2).div_ceil(2);
@@ -39,7 +40,7 @@ fn strangers(ring: &[usize]) -> Vec<(usize, usize)> {
     links
 }
 
-/// The ring, the same at the beginning and at the end.
+/// Returns the ring order, which is the same at the fault's start and end.
 fn ring(control: &Control<'_>) -> Vec<usize> {
     let mut ring: Vec<usize> = (0..control.nodes()).collect();
     shuffle(&mut ring, &mut control.choice("network_ring"));
@@ -66,7 +67,7 @@ mod tests {
     use super::strangers;
 
     #[test]
-    fn each_sees_a_majority_and_no_two_the_same() {
+    fn each_node_sees_a_different_majority() {
         for nodes in [5, 7, 9, 11] {
             let ring: Vec<usize> = (0..nodes).rev().collect();
             let cut: BTreeSet<(usize, usize)> = strangers(&ring).into_iter().collect();

@@ -1,18 +1,19 @@
-//! The process stands still and then goes on as if nothing had happened: SIGSTOP, a stop-the-world
-//! collection, a virtual machine that is migrated. Its connections stay open, its disk finishes
-//! what was asked, frames pile up in its windows, and when it runs again all its deadlines have
-//! passed at once.
+//! Pauses the process and later resumes it, as SIGSTOP, a stop-the-world garbage collection or a
+//! virtual machine migration does. Its connections stay open, its disk completes pending I/O, and
+//! messages accumulate in its receive windows. When it resumes, all its deadlines have passed
+//! together.
 //!
-//! Pauses nest: if several overlap on one host, the last that ends lets it run.
+//! If pauses overlap on one host, the process resumes when the last one ends.
 //!
-//! Left out: a machine whose clock stands still with it.
+//! See `clock_suspended` for a pause that also stops the clocks.
 
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
 use crate::{Selected, each};
 
-pub const ABOUT: &str = "The process stands still for `lasts`; its connections and its disk go on.";
+pub const ABOUT: &str =
+    "Pauses the process for `lasts`. Its connections stay open and its disk keeps working.";
 
 pub fn make(_: NoParams) -> impl Fault {
     each(Selected, "", |c, h| c.pause(h), |c, h| c.resume(h))

@@ -1,14 +1,16 @@
-//! The selected hosts hang on one power supply. They go dark within `spread` of each other, each at
-//! its own time, and come back one by one: each after its own time of up to `back`, for machines
-//! that start together do not finish together. What each disk keeps is drawn as in `power_loss`,
-//! and recorded in the plan.
+//! Cuts a power supply that the selected hosts share. They lose power at different times within
+//! `spread` of each other. Each restarts after its own delay of up to `back`, because hosts that
+//! boot together do not finish together. The data that survives is chosen as in `power_loss`, and
+//! recorded in the plan.
 //!
-//! `on` says how many: `majority` is what a rack plan must never allow and one day does. When the
-//! fault ends every host has its power again. It nests with `crash`, `power_loss` and `stop`. What
-//! was acknowledged must survive even `each`: a promise is kept by disks, not by machines that run.
+//! `on` sets how many hosts fail. Rack placement should rule out `majority`, but it eventually
+//! happens. Acknowledged writes must survive even `each`, because durability depends on disks, not
+//! on running hosts. All hosts have power again when the fault ends. The fault nests with `crash`,
+//! `power_loss` and `stop`.
 //!
-//! Left out: a switch that dies with the rack; hosts that do not come back. Source: FoundationDB's
-//! kills by machine, zone and hall; the studies of correlated failure behind Kafka's KIP-966.
+//! Not modelled: a switch that fails with the rack, and hosts that never return. Sources:
+//! FoundationDB's kills by machine, zone and data hall; the studies of correlated failure behind
+//! Kafka's KIP-966.
 
 use std::time::Duration;
 
@@ -20,15 +22,15 @@ use crate::names;
 host::settings! {
     /// The parameters of `rack_power_loss`.
     pub struct Params {
-        /// From the first host that goes dark to the last, at most.
+        /// The maximum time between the first and the last host losing power.
         spread: Duration = "20ms", "0ns..1min";
-        /// The longest time that a host stays dark; drawn from half of this on.
+        /// The maximum time that a host is without power. The minimum is half of this.
         back: Duration = "500ms", "1ms..1h";
     }
 }
 
-pub const ABOUT: &str = "The selected hosts lose power within `spread` of each other; each comes \
-                         back after a drawn time of up to `back`, and all of them after `lasts`.";
+pub const ABOUT: &str = "The selected hosts lose power within `spread` of each other. Each restarts after a random \
+     time of up to `back`, and at the latest after `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
     p
@@ -43,7 +45,8 @@ impl Fault for Params {
         format!("{} within {}", names(control, hosts), show(self.spread))
     }
 
-    /// The first numbers are losses, host by host, the next ones returns.
+    /// A `number` below `hosts.len()` cuts the power of that host. The next `hosts.len()` numbers
+    /// restore it.
     fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
         let count = hosts.len() as u64;
         let host = hosts[(number % count) as usize];

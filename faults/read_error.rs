@@ -1,10 +1,12 @@
-//! A share of the host's reads fails with an input/output error, whether or not the page cache
-//! could serve them: a cable, a controller, a file system that shut itself down. Nothing is lost,
+//! Fails a fraction of the host's reads with an I/O error, even reads that the page cache could
+//! serve. Models a bad cable or controller, or a file system that has shut down. No data is lost,
 //! and the next read may succeed.
 //!
-//! A node that ends over such an error is excused: its supervisor starts it again. An effect is a
-//! read that failed. Left out: sectors that fail for good (`sector_error`), short reads, errors of
-//! opening and listing. Source: CORDS (Ganesan et al., FAST 2017).
+//! A node that exits because of such an error does not fail the run, and its supervisor restarts
+//! it. Each failed read counts as an effect.
+//!
+//! Not modelled: short reads, and errors when opening or listing files. See `sector_error` for
+//! permanently unreadable sectors. Source: CORDS (Ganesan et al., FAST 2017).
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
@@ -15,14 +17,14 @@ use crate::{of, troubled};
 host::settings! {
     /// The parameters of `read_error`.
     pub struct Params {
-        /// Only files whose names begin so; nothing means all of them.
+        /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
-        /// The share of operations that fail.
+        /// The fraction of operations that fail.
         share: Ratio = "10%";
     }
 }
 
-pub const ABOUT: &str = "A share of the host's reads fails for `lasts`; nothing is lost.";
+pub const ABOUT: &str = "Fails a fraction of the host's reads for `lasts`. No data is lost.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", {} of reads{}", show_ratio(p.share), of(&p.under));

@@ -1,12 +1,13 @@
-//! The processes on the selected hosts (`on`) read their connections slowly, so many bytes a second over
-//! all of them, or not at all: a thread that is busy elsewhere, a consumer that cannot keep up. What is
-//! not read takes up the window of its sender until that is closed; then the sender waits, or drops.
+//! Limits the total rate at which each selected host (`on`) reads from its connections, or stops it
+//! reading. Models a busy thread or a consumer that cannot keep up. Unread data fills the sender's
+//! window, and the sender then blocks or drops messages.
 //!
-//! The host computes, writes and sends as always, so it looks alive to everybody who only listens to it.
-//! When the last such fault is over everything that waits can be read at once. Of several rates the
-//! lowest counts. An effect is a frame that waited to be read.
+//! The host still computes, writes and sends normally, so it looks healthy to peers that only
+//! receive from it. If faults overlap, the lowest rate applies. When the last one ends, all pending
+//! data can be read immediately. Each message that had to wait counts as an effect.
 //!
-//! Left out: slow reading of single connections. Source: the zero window of RFC 1122 section 4.2.2.17.
+//! Not modelled: slow reads on individual connections. Source: the zero window of RFC 1122 section
+//! 4.2.2.17.
 
 use host::unit::{Rate, show_rate};
 use seed::fault::Fault;
@@ -16,7 +17,7 @@ use crate::{Selected, each};
 host::settings! {
     /// The parameters of `reader_slow`.
     pub struct Params {
-        /// How fast the process reads, over all its connections; zero: not at all.
+        /// The process's total read rate over all connections. Zero stops all reads.
         rate: Rate = "10KB/s";
     }
 }

@@ -1,14 +1,14 @@
-//! A share of the clients loses patience: whoever has waited `within` for an answer gives it up and asks
-//! again at once, without the pauses that it otherwise makes. An upstream has cut its timeouts, or a
-//! release has lost its backoff. A server does the work of all attempts while clients wait for the
-//! last of them; the storm is a trigger, and whether its effect outlives it is the question.
+//! Makes a fraction of the clients time out after `within` and retry immediately, without their
+//! usual backoff. Models an upstream service with shortened timeouts, or a release that lost its
+//! backoff. The server processes every attempt, while clients wait only for the last. The fault
+//! tests whether the overload persists after its trigger ends.
 //!
-//! It acts on clients, each hit by its own draw with the chance `share`; `on` must find a node, and
-//! says nothing more. The fault only urges, and the load obeys for as long as it lasts: whether it
-//! knows how is its own business. An effect is an attempt made in a hurry.
+//! Each client is selected independently with probability `share`. `on` must match a node but is
+//! otherwise ignored. The fault only sets a retry hint, which the workload follows while the fault
+//! lasts, if it supports hints. Each attempt made under the short timeout counts as an effect.
 //!
-//! Left out: more clients than before. Source: Bronson et al., Metastable Failures in Distributed
-//! Systems (HotOS 2021).
+//! Not modelled: an increase in the number of clients. Source: Bronson et al., Metastable Failures
+//! in Distributed Systems (HotOS 2021).
 
 use std::time::Duration;
 
@@ -16,15 +16,15 @@ use host::unit::{Ratio, show};
 use seed::fault::{Control, Fault};
 use seed::workload::Urge;
 
-/// Urges a drawn share of the clients.
+/// A fault that sets a retry hint on a random fraction of the clients.
 pub struct Urged {
-    /// With which chance each client is hit.
+    /// The probability that a client is affected.
     pub share: Ratio,
-    /// To what.
+    /// The retry behaviour requested from the affected clients.
     pub urge: Urge,
-    /// The same for the story.
+    /// A description of the hint for the timeline.
     pub told: String,
-    /// The fault's word.
+    /// The fault's kind, as written in a scenario.
     pub word: &'static str,
 }
 
@@ -46,15 +46,15 @@ impl Fault for Urged {
 host::settings! {
     /// The parameters of `retry_storm`.
     pub struct Params {
-        /// With which chance each client is hit.
+        /// The probability that a client is affected.
         share: Ratio = "100%";
-        /// How long a client waits for an answer before it asks again.
+        /// How long a client waits for a response before it retries.
         within: Duration = "20ms", "1ms..1min";
     }
 }
 
-pub const ABOUT: &str = "For `lasts` a share of the clients, each by its own draw, waits no longer \
-                         than `within` for an answer and then asks again at once.";
+pub const ABOUT: &str = "For `lasts`, a random fraction of the clients waits at most `within` for a response and \
+     then retries immediately.";
 
 pub fn make(p: Params) -> impl Fault {
     let urge = Urge::Hurry { within: p.within };

@@ -1,24 +1,25 @@
-//! Sectors that held durable bytes can no longer be read: every read that touches one fails with an
-//! input/output error, until the range is written anew. `places` sectors of the files under a
-//! prefix are drawn. The page cache still serves what was written; the errors begin when the pages
-//! are gone (`shows`).
+//! Makes sectors with durable data unreadable. Every read that touches one fails with an I/O error
+//! until the range is rewritten. `places` random sectors of the files under a prefix are affected.
+//! The page cache still serves the original data, so errors start only when the cached pages are
+//! dropped (`shows`).
 //!
-//! This draws on the budget `damages` of `[tolerates]`: a minority of hosts by default, for a node may refuse
-//! to serve from such a disk, and stays down then; a host beyond it is spared. With `end =
-//! "spared"` only bytes are hit that several later syncs of the same file have followed, because
-//! damage to the last record of a log looks like the torn end of one. Files that are verified as a
-//! whole may be hit anywhere (`end = "hit"`). The damage is done at once and for good, so `lasts`
-//! means nothing here. An effect is a place that came out, or a read that failed.
+//! A node may refuse to serve from such a disk and stay down, so this fault counts against the
+//! `damages` budget of `[tolerates]` (a minority of hosts by default). Hosts over the budget are
+//! skipped. With `end = "spared"`, only bytes followed by several later fsyncs of the same file are
+//! affected, because a damaged last log record looks like a torn write. Files that are verified as
+//! a whole can be damaged anywhere (`end = "hit"`). The damage is immediate and permanent, so
+//! `lasts` is ignored. Each damaged range that becomes visible, and each failed read, counts as an
+//! effect.
 //!
-//! Left out: whole regions of a device at once. Source: Bairavasundaram et al., SIGMETRICS 2007
-//! (latent sector errors).
+//! Not modelled: failure of whole regions of a device. Source: Bairavasundaram et al., SIGMETRICS
+//! 2007 (latent sector errors).
 
 use seed::fault::Fault;
 
 use crate::bit_rot::{Params, damaged};
 
-pub const ABOUT: &str = "Sectors of the host's files can no longer be read until they are written \
-                         anew; it shows when the page cache is gone.";
+pub const ABOUT: &str = "Makes sectors of the host's files unreadable until they are rewritten. The errors start \
+     when the page cache is dropped.";
 
 pub fn make(p: Params) -> impl Fault {
     damaged(p, true)

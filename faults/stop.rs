@@ -1,13 +1,12 @@
-//! Somebody restarts the process in an orderly way: the node is asked to stop, as by SIGTERM, and may
-//! finish what it does, hand on what it leads and close its files before it returns. After `lasts`
-//! it is started again; if it has not ended by then, as soon as it has. A node that returns without
-//! error after it was asked has not failed.
+//! Restarts the process gracefully, as with SIGTERM. The node may finish its work, transfer
+//! leadership and close its files before it returns. It restarts after `lasts`, or as soon as it
+//! exits if that takes longer. Returning without an error after a stop request is not a failure.
 //!
-//! Stops, crashes and power losses nest: whoever of them wants the host down keeps it down, and the
-//! last that ends starts it. A host that is down already is not asked. An effect is a stop that came
-//! to its end by itself.
+//! Stops, crashes and power losses nest: the process stays down until the last one ends. A host
+//! that is already down gets no stop request. Each graceful shutdown that completes counts as an
+//! effect.
 //!
-//! Left out: a supervisor that loses patience and kills (that is `crash` on top).
+//! To model a supervisor that kills the process after a timeout, add a `crash`.
 
 use seed::fault::{Changes, Control, Fault};
 
@@ -16,13 +15,13 @@ use crate::{Selected, each};
 host::settings! {
     /// The parameters of `stop`.
     pub struct Params {
-        /// Settings with which the node comes back, and stays: "pre_vote=on heartbeat=50ms".
+        /// Settings that apply from the restart onwards, such as "pre_vote=on heartbeat=50ms".
         set: Changes = "";
     }
 }
 
-pub const ABOUT: &str = "The node is asked to stop gracefully and is started again after `lasts`, or \
-                         as soon as it has ended if that takes longer.";
+pub const ABOUT: &str = "Stops the node gracefully and restarts it after `lasts`, or as soon as it exits if that \
+     takes longer.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = p.set.told();

@@ -1,16 +1,16 @@
-//! The machine is suspended and wakes: a lid that closes, a virtual machine that its host puts aside and
-//! sets right afterwards. Nothing runs on it and nobody reaches it. Its clocks go on, and its timers do
-//! not: each has left after it wakes what it had before. A leader wakes in the belief that it leads, with
-//! requests at hand, and must see by its clock that its lease has ended.
+//! Suspends and resumes the host, as when a laptop lid is closed, or a hypervisor suspends a
+//! virtual machine and then corrects its time. Nothing runs on the host, and it is unreachable. Its
+//! clocks keep running but its timers do not: each resumes with the time it had left. A leader
+//! resumes with pending requests, still acting as leader, and must detect from its clock that its
+//! lease has expired.
 //!
-//! Frames to and from it vanish meanwhile and their senders try again, as with a machine that is cut off.
-//! Suspensions nest. An effect is a timer that stands still, a task that is held up or a frame that
-//! vanishes.
+//! Messages to and from the host are dropped and retransmitted, as in a partition. Suspensions
+//! nest. Each stopped timer, delayed task or dropped message counts as an effect. The host's device
+//! is not suspended, and completes pending I/O.
 //!
-//! Left out: its device, which finishes what it was asked; a machine that believes that no time has passed
-//! (`clock_suspended`), and one whose connections are served while its process stands still (`pause`).
-//! Source: clock_gettime(2) on CLOCK_BOOTTIME, which counts the time that a system is suspended, and on
-//! CLOCK_MONOTONIC, by which timers go and which does not.
+//! See `clock_suspended` for clocks that stop too, and `pause` for a stopped process whose
+//! connections keep working. Source: clock_gettime(2). CLOCK_BOOTTIME counts suspended time, and
+//! CLOCK_MONOTONIC, which timers use, does not.
 
 use seed::fault::{Control, Fault};
 use seed::plan::Between;
@@ -18,8 +18,8 @@ use seed::registry::NoParams;
 
 use crate::{Direction, Others, Place, Sides, names};
 
-pub const ABOUT: &str = "The machine sleeps for `lasts`: nothing runs, nobody reaches it, its timers \
-                         stand still, and its clocks go on.";
+pub const ABOUT: &str = "Suspends the host for `lasts`. Nothing runs, the host is unreachable and its timers stop, \
+     but its clocks keep running.";
 
 pub fn make(_: NoParams) -> impl Fault {
     Suspend
@@ -27,7 +27,7 @@ pub fn make(_: NoParams) -> impl Fault {
 
 struct Suspend;
 
-/// Nodes and clients.
+/// The links in both directions between the selected hosts and all other nodes and clients.
 const ALL: Sides =
     Sides { direction: Direction::Both, others: Others::All, between: Between(Vec::new()) };
 

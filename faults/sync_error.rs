@@ -1,16 +1,18 @@
-//! A share of the host's syncs of files fails with an input/output error. What the file holds
-//! afterwards nobody can know; file systems differ, and `after` says which one this is. `clean`:
-//! the pages count as clean and are served still, the next sync says Ok, and the device does not
-//! have them; what is written anew reaches it. `reverts`: the contents are at once as they were
-//! before the writes; lengths stay. `stays`: every later sync of that file fails too, until the
-//! next boot.
+//! Fails a fraction of the host's file fsyncs with an I/O error. The file's state afterwards
+//! depends on the file system, which `after` selects:
 //!
-//! The kernel's word about what is durable is the device's: whoever takes the next Ok for a yes is
-//! found out. A node that ends over the error is excused: its supervisor starts it again, on the
-//! same page cache. An effect is a sync that failed.
+//! - `clean`: the pages are marked clean and still served, and the next fsync succeeds, but the
+//!   data is not on the device. Later writes do reach it.
+//! - `reverts`: the contents immediately revert to their state before the writes. The length is
+//!   unchanged.
+//! - `stays`: every later fsync of the file fails too, until the next boot.
 //!
-//! Left out: syncs of the folder. Source: Rebello et al., USENIX ATC 2020 (ext4 and XFS: clean;
-//! Btrfs: reverts).
+//! The simulator treats only data on the device as durable, which exposes nodes that trust a
+//! retried fsync. A node that exits because of the error does not fail the run, and its supervisor
+//! restarts it with the same page cache. Each failed fsync counts as an effect.
+//!
+//! Not modelled: failures of directory fsyncs. Source: Rebello et al., USENIX ATC 2020 (ext4 and
+//! XFS: `clean`; Btrfs: `reverts`).
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
@@ -19,22 +21,23 @@ use seed::fault::{Fault, Trouble};
 use crate::{of, troubled};
 
 host::settings! {
-    /// What becomes of the pages.
+    /// The state of the dirty pages after a failed fsync.
     pub enum After { Clean = "clean", Reverts = "reverts", Stays = "stays" }
 
     /// The parameters of `sync_error`.
     pub struct Params {
-        /// Only files whose names begin so; nothing means all of them.
+        /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
-        /// The share of syncs that fail.
+        /// The fraction of fsyncs that fail.
         share: Ratio = "10%";
-        /// What becomes of the pages: clean, as before, or dirty for good.
+        /// The state of the dirty pages after a failed fsync: marked clean, reverted, or
+        /// permanently dirty.
         after: After = "clean";
     }
 }
 
-pub const ABOUT: &str =
-    "A share of the host's syncs fails for `lasts`; what the file holds then, `after` says.";
+pub const ABOUT: &str = "Fails a fraction of the host's fsyncs for `lasts`. `after` selects what happens to the \
+     unsynced data.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", {} of syncs{}, {}", show_ratio(p.share), of(&p.under), p.after.word());

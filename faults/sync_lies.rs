@@ -1,14 +1,15 @@
-//! The drive says that its cache is flushed, and it is not: every sync of a file or of the folder
-//! says Ok after its usual time, and what it covered is durable only when the fault ends or, with
-//! `delay`, so long after it. A power loss before takes it, down to what an honest sync had made
-//! durable; a crash of the process takes nothing. The kernel counts what was promised as durable:
-//! the node is not to blame.
+//! Makes the drive acknowledge cache flushes that it has not performed. Every fsync of a file or
+//! directory succeeds after its usual time, but the data becomes durable only when the fault ends
+//! or, if set, `delay` after the fsync. A power loss before then can lose everything since the last
+//! real fsync. A process crash loses nothing. The simulator counts the acknowledged data as
+//! durable, so the node is not blamed.
 //!
-//! Whoever loses what was synced has forgotten what it promised; this draws on the budget
-//! `forgets` of `[tolerates]`, and a host beyond it is spared. An effect is a sync that lied.
+//! A node that loses fsynced data loses state that it has acknowledged, so this fault counts
+//! against the `forgets` budget of `[tolerates]`. Hosts over the budget are skipped. Each falsely
+//! acknowledged fsync counts as an effect.
 //!
-//! Left out: drives that write in another order than they were told. Source: the drive caches that
-//! Rebello et al. (ATC 2020) and the manuals of databases warn of.
+//! Not modelled: drives that reorder writes. Source: warnings about drive caches in Rebello et al.
+//! (ATC 2020) and in database manuals.
 
 use std::time::Duration;
 
@@ -21,15 +22,16 @@ use crate::{of, troubled};
 host::settings! {
     /// The parameters of `sync_lies`.
     pub struct Params {
-        /// Only files whose names begin so; nothing means all of them.
+        /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
-        /// When a sync comes true; the default, zero, is the end of the fault.
+        /// The time from an fsync until its data is durable. Zero, the default, means when the
+        /// fault ends.
         delay: Duration = "0ns", "0ns..24h";
     }
 }
 
-pub const ABOUT: &str = "The host's syncs say Ok and come true only when the fault ends, or `delay` \
-                         later; a power loss before takes what they covered.";
+pub const ABOUT: &str = "The host's fsyncs succeed, but the data becomes durable only when the fault ends, or \
+     `delay` after the fsync. A power loss before then can lose the data.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = of(&p.under).replacen(' ', ", ", 1);

@@ -1,12 +1,13 @@
-//! One task of the node panics when it is polled next: a bug in a corner of the program, an assertion
-//! that some input trips. The node contains that or ends; here a panic that leaves a task ends the
-//! process. It must not leave a node that limps on without the task. A supervisor starts the node
-//! again after 100 ms, so a run does not fail over the panic itself.
+//! Makes one of the node's tasks panic at its next poll, as a rare bug or a failed assertion would.
+//! The node must contain the panic or exit, not keep running without the task. In the simulator, a
+//! panic that escapes a task ends the process. A supervisor restarts the node after 100 ms, so the
+//! panic itself does not fail the run.
 //!
-//! The task is one of the name `task`, or of a name drawn among those that the host's tasks have. It
-//! does not panic if it is not polled before the fault ends. An effect is a panic.
+//! The task is one named `task`, or one with a name chosen randomly among the host's tasks. It does
+//! not panic unless it is polled before the fault ends. Each panic counts as an effect.
 //!
-//! Left out: panics inside `Drop`, which the kernel's own tests have; aborts, which are `crash`.
+//! Not modelled: panics inside `Drop`, which the simulator's own tests cover. See `crash` for
+//! aborts.
 
 use host::settings::Text;
 use seed::fault::{Control, Fault};
@@ -14,13 +15,13 @@ use seed::fault::{Control, Fault};
 host::settings! {
     /// The parameters of `task_panic`.
     pub struct Params {
-        /// The task's name, as the node spawned it; empty: drawn among those that there are.
+        /// The name that the node gave the task. If empty, an existing task is chosen randomly.
         task: Text = "";
     }
 }
 
-pub const ABOUT: &str = "One task of the node panics when it is polled next, `task` or a drawn one; \
-                         a node that ends over it is started again after 100 ms.";
+pub const ABOUT: &str = "Makes the task named `task`, or a random one, panic at its next poll. If the node exits as \
+     a result, it restarts after 100 ms.";
 
 pub fn make(p: Params) -> impl Fault {
     p

@@ -1,10 +1,13 @@
-//! One thread of the process stands still, and the others go on: it waits for a lock, a page, a slow library.
-//! With `thread = "apply"` consensus votes, commits and answers heartbeats while its state machine falls
-//! behind the log, which no fault of the whole host brings about.
+//! Blocks one thread of the process while the others keep running, as when it waits for a lock, a
+//! page fault or a slow library. With `thread = "apply"`, consensus still votes, commits and
+//! responds to heartbeats while the state machine falls behind the log. No fault on the whole host
+//! can cause that.
 //!
-//! An effect is a task that had to wait, so a thread that the node does not have shows as a fault that met
-//! nothing. Left out: work that is on a core already, which is done and waits to be taken; threads of
-//! programs, which have no names here.
+//! Each task that has to wait counts as an effect, so naming a thread that the node does not have
+//! gives a fault with no effects. Work already running on a core completes, and its result waits to
+//! be collected.
+//!
+//! Not supported: threads of external programs, which have no names in the simulator.
 
 use host::settings::Text;
 use seed::fault::{Control, Fault};
@@ -14,12 +17,14 @@ use crate::{Selected, each};
 host::settings! {
     /// The parameters of `thread_stall`.
     pub struct Params {
-        /// The thread's name, as `state` prints it; of the store raft, wal, apply, snapshot or client.
+        /// The thread's name, as `state` prints it. The store has raft, wal, apply, snapshot and
+        /// client.
         thread: Text = "apply";
     }
 }
 
-pub const ABOUT: &str = "One thread of the node stands still for `lasts`; its others go on.";
+pub const ABOUT: &str =
+    "Blocks one thread of the node for `lasts`. Its other threads keep running.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", thread {}", p.thread.0);

@@ -1,12 +1,13 @@
-//! Timers of the host ring late, each by its own draw between nothing and `by`: timer slack, a
-//! coalescing kernel, an event loop that is behind. Clocks are right and whatever else wakes a task
-//! does so in time. A node must take a timer for "not before" and look at the clock when it rings.
+//! Makes each of the host's timers fire late by a random time of up to `by`, as with timer slack,
+//! timer coalescing or a lagging event loop. Clocks stay correct, and other wake-ups are on time. A
+//! node must treat a timer as a lower bound and read the clock when it fires.
 //!
-//! A timer has its lateness from when it is set, drawn by host, virtual millisecond and order; one that
-//! was set before the fault began is not late. Where such faults overlap the greatest `by` counts.
-//! An effect is a timer that is late.
+//! The delay is sampled when the timer is set, keyed by host, virtual millisecond and order. Timers
+//! set before the fault started are on time. If faults overlap, the largest `by` applies. Each late
+//! timer counts as an effect.
 //!
-//! Left out: timers that ring early, which the seam rules out. Source: prctl(PR_SET_TIMERSLACK).
+//! Not modelled: timers that fire early, which the host interface rules out. Source:
+//! prctl(PR_SET_TIMERSLACK).
 
 use std::time::Duration;
 
@@ -18,13 +19,13 @@ use crate::{Selected, each};
 host::settings! {
     /// The parameters of `timers_late`.
     pub struct Params {
-        /// How late a timer rings at most.
+        /// The maximum delay of a timer.
         by: Duration = "20ms", "1us..1min";
     }
 }
 
 pub const ABOUT: &str =
-    "For `lasts` timers that the host sets ring late, each by a drawn time of up to `by`.";
+    "For `lasts`, each timer that the host sets fires late by a random time of up to `by`.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", by up to {}", show(p.by));

@@ -1,10 +1,12 @@
-//! The selected hosts are restarted one after another, each with the settings of `set`: a rolling upgrade.
-//! Meanwhile old and new run side by side. Of a program the command is a setting (`run`), so this is also how
-//! one version follows another.
+//! A rolling upgrade. Restarts the selected hosts one after another with the settings in `set`, so
+//! old and new configurations run side by side. An external program's command is a setting (`run`),
+//! so this can also change its version.
 //!
-//! It goes by the clock, as a script with `sleep` does, and not by whether the last host has caught up. When
-//! the fault ends, whoever is down is started, and whom it has not reached stays as it was. An effect is a
-//! stop that came to its end. Left out: going back.
+//! Restarts follow a fixed schedule, like a script with `sleep`, and do not wait for the previous
+//! host to catch up. When the fault ends, stopped hosts are started, and hosts not yet reached keep
+//! their old settings. Each graceful shutdown that completes counts as an effect.
+//!
+//! Not modelled: rollback.
 
 use std::time::Duration;
 
@@ -16,17 +18,18 @@ use crate::names;
 host::settings! {
     /// The parameters of `upgrade`.
     pub struct Params {
-        /// Settings with which each node comes back, and stays: "pre_vote=on heartbeat=50ms".
+        /// Settings that apply from each node's restart onwards, such as "pre_vote=on
+        /// heartbeat=50ms".
         set: Changes = "";
-        /// From the stop of one host to that of the next.
+        /// The time between stopping one host and stopping the next.
         every: Duration = "2s", "1ms..1h";
-        /// From a stop to the start.
+        /// The time between stopping a host and restarting it.
         down: Duration = "500ms", "1ms..1h";
     }
 }
 
-pub const ABOUT: &str = "All hosts, or those of `on`, are stopped and started one after \
-                         another, with other settings. For all at once, or one alone, `stop` has `set` too.";
+pub const ABOUT: &str = "Restarts all hosts, or those in `on`, one after another with new settings. To restart them \
+     all together, or only one, use `stop` with `set`.";
 
 pub fn make(p: Params) -> impl Fault {
     p
@@ -38,7 +41,7 @@ impl Fault for Params {
         format!("{}, one every {}{}", names(control, hosts), show(self.every), self.set.told())
     }
 
-    /// Two numbers for each host: its stop, and its start.
+    /// `number / 2` is the host's index. An even `number` stops it, an odd one starts it.
     fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
         let at = number as usize / 2;
         if number % 2 == 1 {

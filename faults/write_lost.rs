@@ -1,13 +1,14 @@
-//! The device acknowledges writes that it never does: firmware that drops a command, a cache that
-//! forgets. The page cache serves the right bytes, syncs say Ok, and nobody is told. When the pages
-//! are gone (`shows`) the range is as it was before the write: old bytes, or zeroes where the file
-//! had grown. A later write to the same place mends it.
+//! Makes the device acknowledge writes that it never performs, as when firmware drops a command or
+//! a cache loses data. The page cache serves the correct data, fsyncs succeed, and no error is
+//! reported. Once the cached pages are dropped (`shows`), the range reads as before the write: old
+//! data, or zeroes where the file had grown. A later write to the range repairs it.
 //!
-//! Whoever lost the end of its log this way has forgotten what it promised, and no checksum tells:
-//! this draws on the budget `forgets` of `[tolerates]`, which is 0 unless a scenario says otherwise; a host
-//! beyond it is spared. An effect is a range that came out.
+//! A node that loses the end of its log this way loses acknowledged state, and no checksum detects
+//! it. The fault therefore counts against the `forgets` budget of `[tolerates]`, which is 0 by
+//! default. Hosts over the budget are skipped. Each lost range that becomes visible counts as an
+//! effect.
 //!
-//! Left out: lost writes of names (`dir_entry_lost`). Source: Bairavasundaram et al., FAST 2008.
+//! See `dir_entry_lost` for lost directory updates. Source: Bairavasundaram et al., FAST 2008.
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
@@ -18,17 +19,17 @@ use crate::{Shown, to, troubled};
 host::settings! {
     /// The parameters of `write_lost`.
     pub struct Params {
-        /// Only files whose names begin so; nothing means all of them.
+        /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
-        /// The share of writes that are lost.
+        /// The fraction of writes that are lost.
         share: Ratio = "10%";
-        /// When it shows: after a power loss, or at the next boot of the process.
+        /// When the loss becomes visible: after a power loss, or when the process next starts.
         shows: Shown = "power_loss", "power_loss|restart";
     }
 }
 
-pub const ABOUT: &str = "A share of writes never reaches the device, though every sync says Ok; it \
-                         shows when the page cache is gone.";
+pub const ABOUT: &str = "A fraction of writes never reaches the device, although every fsync succeeds. The loss \
+     becomes visible when the page cache is dropped.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", {} of writes{}", show_ratio(p.share), to(&p.under));

@@ -1,13 +1,14 @@
-//! A write lands at another place than it was meant for: at a sector's beginning somewhere in the
-//! host's files under the same prefix. Both sides are hit: the place that was meant keeps what it
-//! had, and the other place gets bytes that do not belong there. The page cache serves the right
-//! bytes until the pages are gone (`shows`); syncs say Ok.
+//! Sends writes to the wrong location: the start of a sector somewhere in the host's files under
+//! the same prefix. The intended location keeps its old data, and the other location is
+//! overwritten. Fsyncs succeed, and the page cache serves the correct data until the cached pages
+//! are dropped (`shows`).
 //!
-//! The place that was meant may be the end of a log, so this draws on the budget `forgets` of `[tolerates]`;
-//! a host beyond it is spared. An effect is a range that came out, so a write may have two.
+//! The intended location may be the end of a log, so this fault counts against the `forgets` budget
+//! of `[tolerates]`. Hosts over the budget are skipped. Each corrupt range that becomes visible
+//! counts as an effect, so one write can have two.
 //!
-//! Left out: reads that go astray; writes that land outside of every file, which are `write_lost`.
-//! Source: Bairavasundaram et al., FAST 2008 (0.023 % of SSDs a year, 0.466 % of nearline disks).
+//! Not modelled: misdirected reads. A write that lands outside every file is a `write_lost`.
+//! Source: Bairavasundaram et al., FAST 2008 (0.023% of SSDs a year, 0.466% of nearline disks).
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
@@ -18,17 +19,18 @@ use crate::{Shown, to, troubled};
 host::settings! {
     /// The parameters of `write_misdirected`.
     pub struct Params {
-        /// Only files whose names begin so; nothing means all of them.
+        /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
-        /// The share of writes that go astray.
+        /// The fraction of writes that are misdirected.
         share: Ratio = "5%";
-        /// When it shows: after a power loss, or at the next boot of the process.
+        /// When the corruption becomes visible: after a power loss, or when the process next
+        /// starts.
         shows: Shown = "power_loss", "power_loss|restart";
     }
 }
 
-pub const ABOUT: &str = "A share of writes lands elsewhere in the host's files, though every sync \
-                         says Ok; it shows when the page cache is gone.";
+pub const ABOUT: &str = "A fraction of writes goes to the wrong location in the host's files, although every fsync \
+     succeeds. The corruption becomes visible when the page cache is dropped.";
 
 pub fn make(p: Params) -> impl Fault {
     let told = format!(", {} of writes{}", show_ratio(p.share), to(&p.under));

@@ -1,16 +1,17 @@
-//! The machine loses power while sectors are on their way to the device. As with `power_loss` a
-//! prefix of the unsynced changes of each file survives, here mostly all of them; but of these each
-//! sector is there, missing (as it was before: zeroes where a file grew), or garbage, each by
-//! itself. So there may be holes in front of what arrived, which no prefix has.
+//! Cuts the host's power while sectors are being written. As with `power_loss`, a prefix of each
+//! file's unsynced changes survives, here usually all of them. Within that prefix, each sector is
+//! independently written, missing (old data, or zeroes where the file grew) or garbage. Unlike with
+//! a plain prefix, there can be holes before data that was written.
 //!
-//! What was durable is not touched, not even the bytes that a file's last sector had before:
-//! nothing here needs a budget. The sectors' fates are keyed by the line of the plan, the host and
-//! the file, and how much survived is recorded, so an artifact replays the same loss. Effects are the
-//! sectors that are not there, and one for a process that ended or bytes that were lost. After `lasts`
-//! power returns and the process is started.
+//! Durable data is never affected, even in a file's partly filled last sector, so this fault needs
+//! no `[tolerates]` budget. Each sector's outcome is keyed by plan entry, host and file, and the
+//! surviving length is recorded, so a saved plan replays the same loss. Each missing or garbage
+//! sector counts as an effect, plus one if a process was killed or data was lost. After `lasts`,
+//! power returns and the process restarts.
 //!
-//! Left out: order among files, and sectors that tear inside (garbage stands for those). Source:
-//! FoundationDB's AsyncFileNonDurable; TigerBeetle's VOPR corrupts sectors of pending writes.
+//! Not modelled: ordering between files, and tearing within a sector (garbage approximates it).
+//! Sources: FoundationDB's AsyncFileNonDurable; TigerBeetle's VOPR, which corrupts sectors of
+//! pending writes.
 
 use host::unit::Ratio;
 use seed::fault::{Control, Fault};
@@ -18,22 +19,22 @@ use seed::fault::{Control, Fault};
 use crate::{Selected, each};
 
 host::settings! {
-    /// What a device writes whole.
+    /// The size of a device's atomic write unit.
     pub enum Sector { Short = "512B", Long = "4KiB" }
 
     /// The parameters of `write_torn`.
     pub struct Params {
-        /// What the device writes whole or not at all.
+        /// The sector size: the unit that the device writes atomically.
         sector: Sector = "512B";
-        /// The share of sectors that did not arrive.
+        /// The fraction of sectors that are not written.
         missing: Ratio = "20%";
-        /// The share of sectors that hold garbage; with the former at most everything.
+        /// The fraction of sectors that hold garbage. Together with `missing`, at most 100%.
         garbage: Ratio = "10%";
     }
 }
 
-pub const ABOUT: &str = "The host loses power while it writes: of what was not synced each sector is \
-                         there, missing or garbage; power returns after `lasts`.";
+pub const ABOUT: &str = "The host loses power while writing. Each unsynced sector is written, missing or garbage. \
+     Power returns after `lasts`.";
 
 pub fn make(p: Params) -> impl Fault {
     let sector = if p.sector == Sector::Long { 4096 } else { 512 };

@@ -1,13 +1,13 @@
-//! Faults on cores and clocks, on toy nodes that know nothing of them. What a fault does is seen by the node
-//! alone.
+//! Tests of CPU and clock faults. The test nodes are unaware of the faults and record only what
+//! they observe.
 
 use host::{Addr, Host, Style};
 use seed::outcome::Outcome;
 
 use crate::bench::{CLASS, Told, effects, fault, ms, outcome, registry, telling, told};
 
-/// What a toy saw when it woke: the host, by how much later than due (virtual time, from a host that no
-/// fault touches), what its clock showed, the wall clock less the monotonic one.
+/// One wake-up, in nanoseconds: the deadline, the monotonic clock's reading, and the wall clock
+/// minus the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 struct Woke {
     due: u64,
@@ -15,7 +15,7 @@ struct Woke {
     drift: i64,
 }
 
-/// Sleeps of 7 ms on every host.
+/// Repeatedly sleeps for 7 ms and records each wake-up.
 async fn sleeper(host: Host, told: Told<(String, Woke)>) -> std::io::Result<()> {
     let clock = host.clock();
     let mut last = clock.now();
@@ -45,7 +45,7 @@ fn late_us(wakes: &[Woke]) -> Vec<u64> {
 }
 
 #[test]
-fn stolen_cores_make_threads_late_by_quanta() {
+fn cpu_steal_delays_threads_by_quanta() {
     let rest = "on=n1 when=100ms lasts=800ms share=50% quantum=4ms";
     let mut late = 0;
     let mut all = 0;
@@ -56,31 +56,31 @@ fn stolen_cores_make_threads_late_by_quanta() {
         all += us.len();
         assert!(late_us(&spared).iter().all(|us| *us < 100), "{spared:?}");
         assert!(effects(&outcome, "cpu_steal") > 10);
-        assert_eq!(us.last().map(|us| *us < 100), Some(true), "it never ends");
+        assert_eq!(us.last().map(|us| *us < 100), Some(true), "the fault did not end");
     }
-    // Half of the wakes of a third of the run.
+    // The fault covers a third of the run and delays half of the wake-ups in it.
     assert!((10..25).contains(&(late * 100 / all)), "{late} of {all}");
 }
 
 #[test]
-fn late_timers_are_late_by_what_is_said_at_most() {
+fn timers_are_late_by_at_most_the_limit() {
     let rest = "on=n1 when=100ms lasts=500ms by=3ms";
     let (outcome, [hit, spared]) = sleeps(&fault("timers_late", rest), 1);
     let us = late_us(&hit);
     assert!(us.iter().all(|us| *us <= 3_010) && us.iter().any(|us| *us > 1_500), "{us:?}");
     assert!(late_us(&spared).iter().all(|us| *us < 100));
     assert!(effects(&outcome, "timers_late") > 20);
-    assert!(us[us.len() - 20..].iter().all(|us| *us < 100), "it never ends");
+    assert!(us[us.len() - 20..].iter().all(|us| *us < 100), "the fault did not end");
 }
 
 #[test]
-fn a_coarse_clock_shows_multiples_of_its_step() {
+fn coarse_clock_reads_multiples_of_its_step() {
     let rest = "on=n1 when=100ms lasts=500ms step=15ms";
     let (outcome, [hit, spared]) = sleeps(&fault("clock_coarse", rest), 1);
     let coarse = |wakes: &[Woke]| wakes.iter().filter(|w| w.shows % 15_000_000 == 0).count();
     assert!((30..=36).contains(&coarse(&hit)), "{}", coarse(&hit));
     assert_eq!(coarse(&spared), 0);
-    // A node that waits for a time is not polled again and again until the clock shows it.
+    // A sleeping task must not be polled repeatedly until the coarse clock reaches its deadline.
     let polls = outcome.polls;
     let (fair, _) = sleeps("", 1);
     assert!(polls < fair.polls, "{polls} and {}", fair.polls);
@@ -88,7 +88,7 @@ fn a_coarse_clock_shows_multiples_of_its_step() {
 }
 
 #[test]
-fn a_wall_clock_jumps_to_and_fro_and_ends_where_it_was() {
+fn strobed_wall_clock_alternates_and_ends_without_offset() {
     let rest = "on=n1 when=100ms lasts=515ms by=2s period=10ms";
     let (outcome, [hit, spared]) = sleeps(&fault("clock_strobe", rest), 1);
     let first = hit[0].drift;
@@ -101,8 +101,8 @@ fn a_wall_clock_jumps_to_and_fro_and_ends_where_it_was() {
     assert_eq!(effects(&outcome, "clock_strobe"), read);
 }
 
-/// n2 sends n1 a frame every 10 ms, and n1 tells what its clock shows when it takes one, in milliseconds
-/// since its boot, and which frame that was.
+/// n2 sends a message to n1 every 10 ms. n1 records each message's index and its own clock, in
+/// milliseconds since boot.
 async fn heard(host: Host, told: Told<(u64, u64)>) -> std::io::Result<()> {
     let clock = host.clock();
     let born = clock.now();
@@ -127,40 +127,40 @@ async fn heard(host: Host, told: Told<(u64, u64)>) -> std::io::Result<()> {
 }
 
 #[test]
-fn a_suspended_clock_lacks_the_time() {
+fn suspended_clock_loses_the_suspended_time() {
     for process in ["runs", "stops"] {
         let (registry, story) = telling(heard);
         let rest = format!("on=n1 when=100ms lasts=400ms process={process}");
         let outcome = outcome(registry, &fault("clock_suspended", &rest), 1);
         let all = told(&story);
         let (frames, shows) = *all.last().unwrap();
-        // Frames come at 10 ms of somebody else's time.
+        // Messages are sent every 10 ms by n2's clock, which is unaffected.
         let lacks = (frames * 10) as i64 - shows as i64;
         assert!((300..=410).contains(&lacks), "{process}: {lacks}");
         let standing = all.windows(2).filter(|w| w[0].1 == w[1].1).count();
-        assert!(standing >= 38, "{process}: {standing}, all at once after a stop");
-        // A process that stands still reads no clock; its one task is held up.
+        assert!(standing >= 38, "{process}: only {standing} consecutive readings were equal");
+        // A paused process does not read the clock. Its only effect is the one delayed task.
         let least = if process == "runs" { 38 } else { 1 };
         assert!(effects(&outcome, "clock_suspended") >= least, "{process}");
     }
 }
 
 #[test]
-fn a_suspended_host_wakes_late_and_its_clock_knows_it() {
+fn suspended_host_wakes_late_and_its_clock_counts_the_time() {
     let rest = "on=n1 when=100ms lasts=400ms";
     let (outcome, [hit, spared]) = sleeps(&fault("suspend", rest), 1);
     let fewer = spared.len() - hit.len();
-    assert!((54..=60).contains(&fewer), "400 ms without a wake are 57 fewer: {fewer}");
+    assert!((54..=60).contains(&fewer), "expected about 57 fewer wake-ups in 400 ms, got {fewer}");
     let us = late_us(&hit);
     let late: Vec<u64> = us.iter().copied().filter(|us| *us > 100).collect();
-    // What was left of the sleep under way comes after the suspension.
+    // The rest of the interrupted sleep runs after the suspension.
     assert!(matches!(late[..], [399_900..=400_100]), "{late:?}");
-    assert!(hit.iter().all(|w| w.drift == hit[0].drift), "the wall clock goes on as well");
+    assert!(hit.iter().all(|w| w.drift == hit[0].drift), "the wall clock must keep running too");
     assert!(effects(&outcome, "suspend") > 0);
 }
 
 #[test]
-fn what_nobody_asks_has_no_effect() {
+fn clock_faults_have_no_effect_if_the_clock_is_unused() {
     for kind in ["clock_drift", "clock_step", "clock_strobe", "clock_suspended"] {
         let registry = registry(|_, _| std::future::pending());
         let rest = "on=n1 when=100ms lasts=400ms";
@@ -171,10 +171,10 @@ fn what_nobody_asks_has_no_effect() {
 }
 
 #[test]
-fn sleeps_go_on_after_a_suspension_for_what_was_left() {
+fn sleep_resumes_with_its_remaining_time_after_a_clock_suspension() {
     let rest = "on=n1 when=100ms lasts=400ms process=runs";
     let (_, [hit, spared]) = sleeps(&fault("clock_suspended", rest), 1);
     let fewer = spared.len() - hit.len();
-    assert!((54..=60).contains(&fewer), "400 ms without a wake are 57 fewer: {fewer}");
+    assert!((54..=60).contains(&fewer), "expected about 57 fewer wake-ups in 400 ms, got {fewer}");
     assert!(late_us(&hit).iter().all(|us| *us < 100), "late on its own clock");
 }

@@ -1,5 +1,6 @@
-//! Each fault of disks on a toy node that knows nothing of it. The node keeps a log of equal records and
-//! tells what it finds at each boot and what every operation said; a second node does the same undisturbed.
+//! Tests of disk faults. The test node appends fixed-size records to a log, and records the state
+//! it finds at each boot and the operations that fail. Other hosts run the same node without
+//! faults.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -15,22 +16,23 @@ use crate::bench::{self, CLASS, Toy, WAITED, effects, faults, replayed, telling}
 
 const RECORD: usize = 700;
 
-/// What a node found at a boot.
+/// The state of a node's disk at boot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Found {
     host: String,
-    /// Names there were, those of the log not counted.
+    /// The names of all files except the log.
     names: Vec<String>,
-    /// Bytes of the log, and how many of them are not what was written.
+    /// The log's length. `corrupt_bytes` of these bytes differ from what was written.
     len: u64,
     wrong: u64,
-    /// How the reading ended, if it failed.
+    /// Whether reading the log failed.
     error: bool,
-    /// What the boot before it knew to be synced.
+    /// The log length that the previous boot had fsynced.
     synced: u64,
 }
 
-/// What nodes told: findings of boots, and of n1 each operation that failed or was slow.
+/// The nodes' observations: disk state at each boot, n1's failed operations, the slowest iteration
+/// and the fsynced lengths.
 #[derive(Default)]
 struct Story {
     found: Vec<Found>,
@@ -41,7 +43,8 @@ struct Story {
 
 type Told = Arc<Mutex<Story>>;
 
-/// Appends and syncs a record every 5 ms, and a name every 20 ms. Errors are told and, if `stubborn`, borne.
+/// Appends and fsyncs a record every 5 ms, and creates files every 20 ms. Records errors, and
+/// continues after them if `tolerates_errors`.
 async fn keeper(host: Host, story: Told, stubborn: bool) -> io::Result<()> {
     let disk = host.disk();
     let clock = host.clock();
@@ -58,7 +61,7 @@ async fn keeper(host: Host, story: Told, stubborn: bool) -> io::Result<()> {
     let len = file.len().await?;
     let found = Found { host: me.clone(), names, len, wrong, error, synced };
     story.lock().unwrap().found.push(found);
-    // What follows is well formed again.
+    // Drop any partial record, so that new records are aligned.
     let whole = len / RECORD as u64 * RECORD as u64;
     let _ = file.truncate(whole).await;
     let fails = |what| {
@@ -108,7 +111,7 @@ fn registry(stubborn: bool) -> (&'static Registry, Told) {
     telling(move |host, story| keeper(host, story, stubborn))
 }
 
-/// A run, what n1 found at its last boot (which is its second if it had one), and everything that was told.
+/// Runs the node and returns the outcome, n1's disk state at its last boot, and all observations.
 fn toy(faults: &str, seed: u64, stubborn: bool) -> (Outcome, Found, Story) {
     let (registry, story) = registry(stubborn);
     let outcome = TOY.outcome(registry, faults, seed);
@@ -130,11 +133,11 @@ const POWER: &str =
     "[[fault]]\nkind = \"power_loss\"\non = \"n1\"\nwhen = \"600ms\"\nlasts = \"50ms\"\n";
 const CRASH: &str =
     "[[fault]]\nkind = \"crash\"\non = \"n1\"\nwhen = \"600ms\"\nlasts = \"50ms\"\n";
-/// From 300 ms on, for 500 ms.
+/// A fault that starts at 300 ms and lasts 500 ms.
 const LONG: &str = "when=300ms lasts=500ms";
 
 #[test]
-fn a_torn_power_loss_takes_sectors_out_of_what_was_on_its_way() {
+fn torn_write_loses_only_unsynced_sectors() {
     let mut torn = 0;
     let mut holes = 0;
     for seed in 0..30 {
@@ -142,14 +145,14 @@ fn a_torn_power_loss_takes_sectors_out_of_what_was_on_its_way() {
         let (outcome, found, _) = toy(&fault("write_torn", rest), seed, false);
         torn += effects(&outcome, "write_torn");
         holes += u64::from(found.wrong > 0);
-        assert!(found.len >= found.synced, "seed {seed}: what was synced is there: {found:?}");
+        assert!(found.len >= found.synced, "seed {seed}: fsynced data must survive: {found:?}");
         assert!(found.wrong <= found.len - found.synced, "seed {seed}: {found:?}");
     }
     assert!(torn > 3 && holes > 1, "{torn} {holes}");
 }
 
 #[test]
-fn lost_writes_show_when_the_pages_are_gone() {
+fn lost_writes_appear_when_the_page_cache_is_dropped() {
     let rest = format!("{LONG} share=30%");
     for (shows, ends, hidden) in
         [("restart", CRASH, false), ("power_loss", CRASH, true), ("power_loss", POWER, false)]
@@ -164,7 +167,7 @@ fn lost_writes_show_when_the_pages_are_gone() {
 }
 
 #[test]
-fn a_misdirected_write_hurts_two_places() {
+fn misdirected_write_corrupts_two_locations() {
     let rest = format!("{LONG} share=10% under=log");
     let faults = format!("{FORGETS}{}{POWER}", fault("write_misdirected", &rest));
     let (outcome, found, _) = toy(&faults, 1, false);
@@ -174,7 +177,7 @@ fn a_misdirected_write_hurts_two_places() {
 }
 
 #[test]
-fn rot_and_bad_sectors_come_out_and_stay_within_the_budget() {
+fn bit_rot_and_sector_errors_appear_and_stay_within_the_budget() {
     for (kind, error) in [("bit_rot", false), ("sector_error", true)] {
         let rest = "when=500ms places=3 under=log";
         let (outcome, found, _) = toy(&format!("{}{CRASH}", fault(kind, rest)), 1, true);
@@ -182,14 +185,15 @@ fn rot_and_bad_sectors_come_out_and_stay_within_the_budget() {
         assert!(error || (found.wrong > 20 && found.wrong <= 3 * 512), "{found:?}");
         let counted = effects(&outcome, kind);
         assert!(if error { counted > 3 } else { counted == 3 }, "{kind}: {counted}");
-        // Three hosts may lose one; the first is admitted, the others are spared.
+        // The budget for three hosts is one. The first host is corrupted and the others are
+        // skipped.
         let all = bench::fault(kind, &format!("on=n1,n2,n3 {rest}"));
         let crash = CRASH.replace("n1", "n1,n2,n3");
         let (outcome, _, story) = toy(&format!("{all}{crash}"), 1, true);
         assert!(effects(&outcome, kind) >= 3);
         let hurt = story.found.iter().filter(|f| f.wrong > 0 || f.error);
         assert!(hurt.map(|f| f.host.as_str()).all(|host| host == "n1"));
-        // Before the pages are gone nobody sees it.
+        // The damage is invisible while the pages are cached.
         let (outcome, _, story) = toy(&fault(kind, &format!("{rest} shows=power_loss")), 1, true);
         assert_eq!((effects(&outcome, kind), story.failed.len()), (0, 0));
     }
@@ -208,7 +212,7 @@ fn a_budget_is_a_number_of_hosts() {
 }
 
 #[test]
-fn nobody_forgets_by_default() {
+fn data_loss_faults_are_skipped_by_default() {
     for kind in ["write_lost", "write_misdirected", "sync_lies", "disk_wiped", "disk_restored"] {
         let (outcome, found, _) = toy(&format!("{}{POWER}", fault(kind, LONG)), 1, false);
         assert_eq!(effects(&outcome, kind), 0, "{kind}");
@@ -217,7 +221,7 @@ fn nobody_forgets_by_default() {
 }
 
 #[test]
-fn reads_and_writes_fail_in_their_time_and_their_share() {
+fn reads_and_writes_fail_at_the_configured_rate() {
     for (kind, what) in [("read_error", "read"), ("write_error", "append")] {
         let rest = format!("{LONG} share=50%");
         let (outcome, _, story) = toy(&fault(kind, &rest), 1, true);
@@ -232,7 +236,7 @@ fn reads_and_writes_fail_in_their_time_and_their_share() {
 }
 
 #[test]
-fn a_node_that_ends_over_an_error_is_started_again() {
+fn node_that_exits_on_an_io_error_is_restarted() {
     let rest = "when=300ms lasts=300ms share=20%";
     let (outcome, _, story) = toy(&fault("write_error", rest), 1, false);
     let boots = story.found.iter().filter(|f| f.host == "n1").count();
@@ -241,42 +245,42 @@ fn a_node_that_ends_over_an_error_is_started_again() {
 }
 
 #[test]
-fn after_a_failed_sync_there_are_three_ways() {
+fn failed_fsync_follows_the_after_mode() {
     let rest = format!("{LONG} share=20%");
     let one = |after: &str, ends: &str| {
         toy(&format!("{}{ends}", fault("sync_error", &format!("{rest} after={after}"))), 1, true)
     };
-    // The stubborn node cuts off what failed and goes on.
+    // The node truncates the failed record and continues.
     for after in ["clean", "reverts"] {
         let (outcome, found, story) = one(after, POWER);
         assert_eq!(effects(&outcome, "sync_error"), story.failed.len() as u64, "{after}");
         assert!((5..40).contains(&story.failed.len()) && found.wrong == 0, "{after}: {found:?}");
     }
     let (_, found, story) = one("stays", CRASH);
-    assert!(story.failed.len() > 40, "no sync succeeds any more: {}", story.failed.len());
+    assert!(story.failed.len() > 40, "every later fsync must fail: {}", story.failed.len());
     assert_eq!(found.wrong, 0);
 }
 
 #[test]
-fn a_lying_sync_is_found_out_by_a_power_loss() {
+fn power_loss_exposes_a_lying_fsync() {
     let lies = |rest: &str, ends: &str, seed| {
         let lies = fault("sync_lies", &format!("{LONG}\n{rest}"));
         toy(&format!("{FORGETS}{lies}{ends}"), seed, false)
     };
     let (outcome, found, _) = lies("", CRASH, 1);
-    assert!(found.len >= found.synced, "a crash takes nothing");
+    assert!(found.len >= found.synced, "a crash must not lose data");
     assert!(effects(&outcome, "sync_lies") > 50);
     let lost = (0..12).filter(|seed| {
         let found = lies("", POWER, *seed).1;
         found.len < found.synced
     });
     assert!(lost.count() > 4);
-    // What was promised 20 ms ago has come true.
+    // Data fsynced more than 20 ms ago is durable.
     for seed in 0..12 {
         let found = lies("delay=20ms", POWER, seed).1;
         assert!(found.len + 8 * RECORD as u64 > found.synced, "{found:?}");
     }
-    // And all of it when the fault is over.
+    // All data is durable once the fault has ended.
     let later = POWER.replace("600ms", "850ms");
     assert!((0..6).all(|seed| {
         let found = lies("", &later, seed).1;
@@ -285,7 +289,7 @@ fn a_lying_sync_is_found_out_by_a_power_loss() {
 }
 
 #[test]
-fn names_are_lost_with_the_power() {
+fn power_loss_undoes_directory_operations() {
     for (reach, most) in [("unsynced", 2), ("synced", 1_000)] {
         let lost = fault("dir_entry_lost", &format!("{LONG} reach={reach}"));
         let mut undone = 0;
@@ -295,7 +299,7 @@ fn names_are_lost_with_the_power() {
             let before = story.found.iter().filter(|f| f.host == "n1").count();
             assert_eq!(before, 2, "{found:?}");
             undone += effects(&outcome, "dir_entry_lost");
-            // A name comes with every fourth record.
+            // The node creates a file after every fourth record.
             let synced = found.names.iter().filter(|n| n.starts_with("name")).count();
             let records = found.synced / RECORD as u64;
             deep += usize::from(synced as u64 + 2 < records / 4);
@@ -306,7 +310,7 @@ fn names_are_lost_with_the_power() {
 }
 
 #[test]
-fn a_disk_that_fails_slow_does_so_by_episodes() {
+fn fail_slow_disk_is_slow_intermittently() {
     let rest = "when=300ms lasts=300ms least=50 episode=40ms calm=40ms";
     let (outcome, _, story) = toy(&fault("disk_fail_slow", rest), 1, false);
     let fair = toy("", 1, false).2.slowest;
@@ -325,7 +329,7 @@ fn a_wiped_disk_is_empty_and_a_restored_one_old() {
     let (outcome, found, _) = toy(&format!("{FORGETS}{restored}"), 1, false);
     assert!(found.len > 10_000 && found.len + 20_000 < found.synced, "{found:?}");
     assert_eq!((found.wrong, effects(&outcome, "disk_restored")), (0, 1));
-    // Others may want the host down meanwhile, and boot it.
+    // Other faults may take the host down and restart it in the meantime.
     let both =
         format!("{FORGETS}{wiped}{}{POWER}", fault("disk_restored", "when=590ms lasts=40ms"));
     let (_, found, _) = toy(&both, 1, false);
@@ -333,7 +337,7 @@ fn a_wiped_disk_is_empty_and_a_restored_one_old() {
 }
 
 const TOLERATED: &str = "[tolerates]\ndamages = 2\nforgets = 2\n";
-/// Everything at once, drawn, over a node that bears errors.
+/// All disk faults together, with random parameters, for a node that tolerates errors.
 const ALL: &str = r#"
 write_torn sector=512B|4KiB missing=0%..50% lasts=10ms..100ms times=1..3
 write_lost shows=restart|power_loss when=0ms..500ms lasts=10ms..400ms times=1..2
@@ -355,7 +359,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_kept_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
+    fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let (registry, _) = registry(true);
         let scenario = TOY.scenario(registry, &format!("{TOLERATED}{}", faults("when=0ms..800ms", ALL)));
         let drawn = run(&scenario, registry, &Options::seed(seed)).unwrap();

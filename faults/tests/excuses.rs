@@ -1,6 +1,6 @@
-//! What a fault excuses, on toy nodes: that a node ends over an error, or over bytes that it found
-//! rotten. What it ends over is its own affair where no fault gave it that error lately, where it never read
-//! those bytes, and where it panics.
+//! Tests of when a fault excuses a node's exit. Exiting after an injected I/O error or after
+//! reading corrupt data is excused. The run fails if no error was injected recently, if the node
+//! never read the corrupt data, or if it panics.
 
 use std::io::{Error, Result};
 
@@ -10,7 +10,8 @@ use seed::run::{Options, run};
 
 use crate::bench::{CLASS, Toy, WATCHED, fault, ms, registry};
 
-/// What n1 reads in its first boot, how long after the first read that was not well it ends, and how.
+/// How n1 behaves in its first boot: the file it reads, the delay from the first bad read to its
+/// exit, and whether it panics.
 #[derive(Clone, Copy)]
 struct Ends {
     reads: &'static str,
@@ -18,8 +19,8 @@ struct Ends {
     panics: bool,
 }
 
-/// Two files with bytes that several syncs have followed, one of which is read every 10 ms. A node that never
-/// finds anything wrong ends in the middle of the load, without a reason.
+/// Writes two files with several fsyncs each, then reads one of them every 10 ms. If no read is
+/// ever bad, the node exits without cause in the middle of the load phase.
 async fn ender(host: Host, ends: Ends) -> Result<()> {
     let disk = host.disk();
     let clock = host.clock();
@@ -44,11 +45,12 @@ async fn ender(host: Host, ends: Ends) -> Result<()> {
             break;
         }
     }
-    assert!(!ends.panics, "it has had enough");
+    assert!(!ends.panics, "deliberate panic of the test node");
     Err(Error::other("it has had enough"))
 }
 
-/// How often the node was excused, how often it refused, and whether the run failed over its end.
+/// Returns the `nodes_excused` and `nodes_refused` metrics, and whether the node's exit failed the
+/// run.
 fn ended(faults: &str, ends: Ends) -> (u64, u64, bool) {
     let registry = registry(move |host, _| ender(host, ends));
     let times = "duration = \"3s\"\nsettle = \"300ms\"";
@@ -63,20 +65,20 @@ fn ended(faults: &str, ends: Ends) -> (u64, u64, bool) {
 const ROT: &str = "on=n1 when=600ms under=wal shows=now places=3";
 
 #[test]
-fn whoever_has_read_rotten_bytes_may_refuse() {
+fn node_may_refuse_to_run_after_reading_corrupt_data() {
     let ends = Ends { reads: "wal", after_ms: 0, panics: false };
     assert_eq!(ended(&fault("bit_rot", ROT), ends), (0, 1, false));
     assert_eq!(ended(&fault("bit_rot", ROT), Ends { panics: true, ..ends }), (0, 0, true));
 }
 
 #[test]
-fn rot_that_nobody_read_accounts_for_nothing() {
+fn unread_corruption_does_not_excuse_an_exit() {
     let ends = Ends { reads: "other", after_ms: 0, panics: false };
     assert_eq!(ended(&fault("bit_rot", ROT), ends), (0, 0, true));
 }
 
 #[test]
-fn an_error_accounts_for_what_follows_soon() {
+fn io_error_excuses_only_a_prompt_exit() {
     let rest = "on=n1 when=600ms lasts=50ms under=wal share=100%";
     let errors = fault("read_error", rest);
     let ends = Ends { reads: "wal", after_ms: 500, panics: false };

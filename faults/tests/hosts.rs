@@ -1,5 +1,5 @@
-//! Faults on processes, tasks and clients, on toy nodes and a toy load that know nothing of them; triggers on
-//! what disks do; and plans of all of them that are replayed.
+//! Tests of faults on processes, tasks and clients, of triggers on disk events, and of replaying
+//! plans that combine them.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::bench::{
 
 // Processes and power.
 
-/// Tells of every boot, and keeps its disk dirty.
+/// Records every boot, and keeps appending data without an fsync.
 async fn boots(host: Host, told: Told<String>) -> std::io::Result<()> {
     told.lock().unwrap().push(host.name().to_string());
     let file = host.disk().open("data", OpenMode::CreateIfMissing).await?;
@@ -33,11 +33,12 @@ fn booted(faults: &str, seed: u64) -> (Outcome, [usize; 3]) {
 }
 
 #[test]
-fn a_crash_loop_crashes_and_starts_until_it_ends() {
+fn crash_loop_restarts_the_node_until_the_fault_ends() {
     let rest = "on=n1 when=100ms lasts=700ms up=80ms down=20ms";
     for seed in 0..8 {
         let (outcome, boots) = booted(&fault("crash_loop", rest), seed);
-        // A turn takes between 60 and 100 ms; with the boot before it and none behind the end.
+        // Each cycle takes 60 to 100 ms. The count includes the initial boot, and there are no
+        // crashes after the fault ends.
         assert!((7..=14).contains(&boots[0]) && boots[1..] == [1, 1], "{boots:?}");
         let crashes = outcome.faults[0].effects;
         assert!(crashes >= 6, "{crashes}");
@@ -52,16 +53,16 @@ fn a_crash_loop_does_not_start_what_another_fault_keeps_down() {
         let faults = format!("{}{}", fault("crash_loop", rest), fault(kind, other));
         let (outcome, boots) = booted(&faults, 1);
         assert_eq!(boots, [2, 1, 1], "{kind}");
-        assert_eq!(effects(&outcome, "crash_loop"), 0, "{kind}: nothing was there to crash");
+        assert_eq!(effects(&outcome, "crash_loop"), 0, "{kind}: the process was already down");
     }
 }
 
 #[test]
-fn a_rack_goes_dark_host_by_host_and_comes_back_so() {
+fn rack_hosts_lose_power_and_restart_individually() {
     let rest = "on=each when=300ms lasts=500ms spread=50ms back=200ms";
     let mut records = BTreeSet::new();
     for seed in 0..4 {
-        // One line for each host, and one for two of them.
+        // First one plan entry per host, then one entry for two hosts.
         let (outcome, boots) = booted(&fault("rack_power_loss", rest), seed);
         assert_eq!(boots, [2, 2, 2], "seed {seed}");
         assert!(effects(&outcome, "rack_power_loss") >= 3);
@@ -70,14 +71,14 @@ fn a_rack_goes_dark_host_by_host_and_comes_back_so() {
         assert_eq!(boots, [2, 1, 2], "seed {seed}");
         let fired = &outcome.fired[0];
         let hosts: BTreeSet<&str> = fired.survivors.iter().map(|(h, _)| h.as_str()).collect();
-        assert_eq!(hosts, BTreeSet::from(["n1", "n3"]), "what was lost is in the plan");
+        assert_eq!(hosts, BTreeSet::from(["n1", "n3"]), "the plan must record the data loss");
         records.insert(format!("{:?}", fired.survivors));
     }
     assert!(records.len() > 1, "{records:?}");
 }
 
 #[test]
-fn hosts_of_a_rack_are_back_at_the_end_at_the_latest() {
+fn rack_hosts_restart_by_the_end_of_the_fault() {
     let rest = "on=n1,n2 when=100ms lasts=200ms back=10s";
     assert_eq!(booted(&fault("rack_power_loss", rest), 3).1, [2, 2, 1]);
 }
@@ -107,10 +108,10 @@ fn panicked(task: &str, lasts: &str) -> (Outcome, usize) {
 }
 
 #[test]
-fn a_task_that_panics_ends_its_node_which_is_started_again() {
+fn task_panic_restarts_the_node() {
     let (outcome, boots) = panicked("works", "100ms");
     assert_eq!((effects(&outcome, "task_panic"), boots), (1, 2));
-    // One that is never polled does not panic, and neither does one that is not there.
+    // Nothing panics if the task is never polled or does not exist.
     for task in ["sleeps", "plays"] {
         let (outcome, boots) = panicked(task, "100ms");
         assert_eq!((effects(&outcome, "task_panic"), boots), (0, 1), "{task}");
@@ -118,7 +119,7 @@ fn a_task_that_panics_ends_its_node_which_is_started_again() {
 }
 
 #[test]
-fn a_task_is_spared_when_the_fault_ends_before_its_poll() {
+fn task_does_not_panic_if_the_fault_ends_before_its_poll() {
     let (outcome, boots) = panicked("works", "1us");
     assert_eq!((effects(&outcome, "task_panic"), boots), (0, 1));
 }
@@ -132,7 +133,7 @@ fn urged(faults: &str, seed: u64) -> (Outcome, Vec<Urged>) {
 }
 
 #[test]
-fn clients_are_urged_while_it_lasts_and_only_those_that_are_hit() {
+fn retry_hint_applies_only_to_selected_clients_during_the_fault() {
     let rest = "when=200ms lasts=300ms share=50%";
     let mut shares = BTreeSet::new();
     for seed in 0..8 {
@@ -149,7 +150,7 @@ fn clients_are_urged_while_it_lasts_and_only_those_that_are_hit() {
 }
 
 #[test]
-fn urges_overlap_and_each_fault_takes_back_its_own() {
+fn overlapping_retry_hints_end_independently() {
     let line = |kind, rest: &str| fault(kind, rest);
     let faults = [
         line("retry_storm", "when=100ms lasts=500ms within=90ms"),
@@ -169,7 +170,8 @@ fn urges_overlap_and_each_fault_takes_back_its_own() {
 
 // Triggers on disks.
 
-/// Writes, syncs and renames; tells which sync it learned of, and at a boot how much of the file is there.
+/// Repeatedly writes, fsyncs and renames. On n1, records each completed operation, and the file's
+/// length at boot.
 async fn syncs(host: Host, told: Told<(&'static str, u64)>) -> std::io::Result<()> {
     let disk = host.disk();
     let file = disk.open("data", OpenMode::CreateIfMissing).await?;
@@ -202,19 +204,20 @@ fn strikes(event: &str, nth: u64) -> (Outcome, Vec<(&'static str, u64)>) {
 }
 
 #[test]
-fn a_power_loss_right_after_a_sync_finds_the_bytes_on_the_disk_and_the_node_without_knowledge() {
+fn power_loss_on_fsync_keeps_the_data_before_the_node_sees_completion() {
     for nth in [1, 7, 30] {
         let (_, story) = strikes("synced", nth);
         let at = story.iter().rposition(|(what, _)| *what == "boots").unwrap();
         let learned = story[..at].iter().filter(|(what, _)| *what == "synced").count() as u64;
-        // Triggers listen from the load on; the node has synced before.
-        assert_eq!(story[at].1, (learned + 1) * 100, "{learned} learned of");
+        // Triggers count events from the start of the load phase, and the node has fsynced before
+        // then.
+        assert_eq!(story[at].1, (learned + 1) * 100, "the node saw {learned} fsyncs complete");
         assert_ne!(story[at - 1].0, "synced");
     }
 }
 
 #[test]
-fn a_power_loss_right_after_a_rename_or_a_sync_of_the_folder_comes_in_between() {
+fn power_loss_on_rename_or_directory_fsync_precedes_the_next_step() {
     let before = |event| {
         let (_, story) = strikes(event, 5);
         let at = story.iter().rposition(|(what, _)| *what == "boots").unwrap();
@@ -226,7 +229,7 @@ fn a_power_loss_right_after_a_rename_or_a_sync_of_the_folder_comes_in_between() 
 
 // Plans.
 
-/// All of them at once, drawn.
+/// All of these faults together, with random parameters.
 const ALL: &str = r#"
 crash_loop up=20ms..200ms down=1ms..50ms lasts=10ms..400ms times=1..2
 rack_power_loss on=majority spread=0ms..30ms back=10ms..200ms lasts=100ms..400ms
@@ -243,7 +246,7 @@ crash on=there when={event="dir_synced",nth="1..100"} lasts=10ms..100ms
 power_loss on=there when={event="renamed",nth="1..100"} lasts=10ms..100ms
 "#;
 
-/// What a drawn plan left and its run's digest, and the same of its replay from an artifact.
+/// Returns the fired faults and the digest of a run, and of its replay from the saved plan.
 fn kept(lines: &str, seed: u64) -> [(String, String); 2] {
     let registry = registry(bears);
     let told = |o: &Outcome| {
@@ -258,7 +261,7 @@ fn kept(lines: &str, seed: u64) -> [(String, String); 2] {
 }
 
 #[test]
-fn each_line_alone_replays_to_the_same_digest() {
+fn each_fault_alone_replays_to_the_same_digest() {
     let mut broken = Vec::new();
     for line in ALL.trim().lines() {
         let differs = |seed: &u64| {
@@ -275,7 +278,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_kept_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
+    fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let [drawn, again] = kept(ALL, seed);
         prop_assert_eq!(&again.0, &drawn.0);
         prop_assert_eq!(again.1, drawn.1);

@@ -1,6 +1,6 @@
-//! Faults of the network on a toy node that knows nothing of them. What a fault does is seen by what arrives,
-//! and when, how often, in which order, and whole or not. Each kind has effects, spares others, and is over
-//! when it ends, also where two of a kind overlap; a kept plan of all kinds replays to the same digest.
+//! Tests of network faults, observed through the timing, count, order and integrity of received
+//! messages. Each fault must have effects, leave other hosts unaffected, and end cleanly, even if
+//! two of a kind overlap. A saved plan with all kinds must replay to the same digest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,9 @@ use crate::bench::{self, WAITED, faults, passes, replayed};
 use crate::chatter::{ASKING, DATAGRAM, FAIR, Heard, SHORT, STREAM};
 use crate::chatter::{copies, effects, fault, heard, longest_gap, registry, sent_in, span};
 
-/// Nothing of what a fault does is seen without it.
+/// Without faults, no message is late, corrupt or duplicated.
 #[test]
-fn fair_weather_is_fair() {
+fn messages_arrive_normally_without_faults() {
     for talk in [STREAM, SHORT, DATAGRAM] {
         let (story, _) = heard(talk, 3, "", 1);
         assert!(story.len() > 1_000, "{}", story.len());
@@ -24,7 +24,7 @@ fn fair_weather_is_fair() {
 }
 
 #[test]
-fn datagrams_come_twice_while_it_lasts() {
+fn datagrams_are_duplicated_during_the_fault() {
     let line = fault("frames_duplicated", "share=30% within=5ms");
     let (story, outcome) = heard(DATAGRAM, 3, &line, 1);
     let (begin, end) = span(&outcome);
@@ -32,26 +32,26 @@ fn datagrams_come_twice_while_it_lasts() {
         copies(&story).into_values().filter(|c| c.len() == 2).map(|c| c[1]).collect();
     assert_eq!(twice.len() as u64, effects(&outcome));
     assert!(twice.len() > 50, "{}", twice.len());
-    assert!(twice.iter().all(|h| h.from == 1 || h.to == 1), "others are spared");
+    assert!(twice.iter().all(|h| h.from == 1 || h.to == 1), "other hosts must be unaffected");
     let during = |h: &Heard| h.sent + 1_000 > begin && h.sent < end + 1_000;
     assert!(twice.iter().all(|h| during(h) && h.way() < 5_000 + FAIR));
 }
 
 #[test]
-fn the_beginning_of_a_stream_comes_again_as_another_connection() {
+fn start_of_a_stream_is_replayed_as_a_new_connection() {
     let line = fault("frames_duplicated", "share=50% within=60ms");
     let (story, outcome) = heard(SHORT, 3, &line, 1);
     let mut ghosts = 0;
     for copies in copies(&story).into_values() {
         assert!(copies.len() <= 2, "{copies:?}");
         if let [first, again] = copies[..] {
-            assert_ne!(first.accepted, again.accepted, "inside a stream nothing is doubled");
+            assert_ne!(first.accepted, again.accepted, "a stream must not contain duplicates");
             ghosts += 1;
         }
     }
     assert!(ghosts > 50, "{ghosts}");
     assert_eq!(ghosts, effects(&outcome));
-    // Each accepted connection tells its frames from the first on, one by one.
+    // Each accepted connection delivers its messages in order, starting with the first.
     let mut next = BTreeMap::new();
     for h in &story {
         let expected = next.entry((h.to, h.accepted)).or_insert(0);
@@ -60,9 +60,10 @@ fn the_beginning_of_a_stream_comes_again_as_another_connection() {
     }
 }
 
-/// Seed 304821 of `swarm`: a client was told that its put had not been done, and then its ghost did it.
+/// Regression test for seed 304821 of `swarm`: a client's put was reported as not applied, and a
+/// replayed connection then applied it.
 #[test]
-fn what_was_answered_does_not_come_again() {
+fn connection_with_a_response_is_not_replayed() {
     let line = fault("frames_duplicated", "share=100% within=60ms");
     let (story, outcome) = heard(ASKING, 3, &line, 1);
     assert!(story.len() > 500);
@@ -71,7 +72,7 @@ fn what_was_answered_does_not_come_again() {
 }
 
 #[test]
-fn datagrams_overtake_and_so_do_whole_streams() {
+fn datagrams_and_whole_streams_are_reordered() {
     let line = fault("frames_reordered", "share=40% by=60ms");
     let (story, outcome) = heard(DATAGRAM, 3, &line, 1);
     let back = |a: &Heard, b: &Heard| b.number < a.number;
@@ -82,7 +83,7 @@ fn datagrams_overtake_and_so_do_whole_streams() {
     };
     assert!(effects(&outcome) > 50);
     assert!(pairs(&story, 1, 2, &back) > 10);
-    assert!(pairs(&story, 2, 3, &back) < 4, "others are spared");
+    assert!(pairs(&story, 2, 3, &back) < 4, "other hosts must be unaffected");
     assert!(copies(&story).values().all(|c| c.len() == 1));
 
     let (story, outcome) = heard(SHORT, 3, &line, 1);
@@ -90,7 +91,7 @@ fn datagrams_overtake_and_so_do_whole_streams() {
     let older = |a: &Heard, b: &Heard| b.dialled < a.dialled;
     assert!(pairs(&story, 1, 2, &older) + pairs(&story, 2, 1, &older) > 5);
     assert!(pairs(&story, 2, 3, &older) < 2);
-    // Every frame of a connection is late, and none waits for the lateness of those before it.
+    // All messages of a connection are delayed, but the delays do not accumulate.
     assert!(story.iter().all(|h| h.way() <= 60_000 + FAIR));
     let mut last = BTreeMap::new();
     for h in &story {
@@ -100,7 +101,7 @@ fn datagrams_overtake_and_so_do_whole_streams() {
 }
 
 #[test]
-fn damage_arrives_unless_the_layers_below_catch_it() {
+fn corruption_is_delivered_unless_a_checksum_catches_it() {
     for (caught, talk) in [("0%", STREAM), ("0%", DATAGRAM), ("100%", STREAM), ("100%", DATAGRAM)] {
         let line = fault("frames_corrupted", &format!("share=20% caught={caught} direction=out"));
         let (story, outcome) = heard(talk, 3, &line, 3);
@@ -111,7 +112,7 @@ fn damage_arrives_unless_the_layers_below_catch_it() {
         if caught == "100%" {
             assert_eq!(damaged, 0);
             let late = story.iter().filter(|h| h.way() > 150_000).count();
-            assert_eq!(late > 0, talk.style == Style::Stream, "a stream is sent again");
+            assert_eq!(late > 0, talk.style == Style::Stream, "only streams retransmit");
         } else {
             assert_eq!(damaged, hit);
             let hit = |h: &Heard| h.from == 1 && h.at >= begin && h.at < end + FAIR;
@@ -151,7 +152,7 @@ fn only_the_bridge_reaches_both_halves() {
 }
 
 #[test]
-fn in_the_ring_each_hears_two_neighbours() {
+fn each_node_in_the_ring_reaches_two_neighbours() {
     let (story, outcome) = heard(DATAGRAM, 5, &fault("network_ring", ""), 1);
     let span = span(&outcome);
     let talks = |a, b| sent_in(&story, (a, b), span).next().is_some();
@@ -163,7 +164,7 @@ fn in_the_ring_each_hears_two_neighbours() {
 }
 
 #[test]
-fn what_is_held_comes_all_at_once_and_nothing_is_lost() {
+fn held_messages_arrive_together_and_none_is_lost() {
     for talk in [STREAM, SHORT, DATAGRAM] {
         let (story, outcome) = heard(talk, 3, &fault("link_holds", "direction=out"), 1);
         let (begin, end) = span(&outcome);
@@ -171,32 +172,32 @@ fn what_is_held_comes_all_at_once_and_nothing_is_lost() {
         let held: Vec<u64> = during.map(|h| h.at).collect();
         assert!(held.iter().all(|at| *at >= end && *at < end + 5_000), "{held:?}");
         assert!(effects(&outcome) >= 2 * held.len() as u64);
-        // Nobody can be dialled meanwhile, so of short connections only the first is held.
+        // No connection can be opened during the fault, so only the first short connection is held.
         assert!(held.len() > if talk.frames == 10 { 0 } else { 100 }, "{}", held.len());
         let one_way = talk.frames < u64::MAX || longest_gap(&story, 2, 1) < 8_000;
-        assert!(one_way, "the other way is open");
+        assert!(one_way, "the other direction must be unaffected");
         for copies in copies(&story).values() {
             assert_eq!(copies.len(), 1);
         }
         let numbers = |of: &Heard| (of.from, of.to, of.dialled) == (1, 2, story[0].dialled);
         let mut seen: Vec<u64> = story.iter().filter(|h| numbers(h)).map(|h| h.number).collect();
         seen.sort_unstable();
-        assert!(seen.windows(2).all(|w| w[1] == w[0] + 1), "something is lost");
+        assert!(seen.windows(2).all(|w| w[1] == w[0] + 1), "a message was lost");
     }
 }
 
 #[test]
-fn forgotten_connections_are_silent_and_new_ones_are_not() {
+fn half_open_blocks_existing_connections_but_not_new_ones() {
     let (story, outcome) = heard(STREAM, 3, &fault("link_half_open", ""), 1);
     let (begin, end) = span(&outcome);
     assert!(effects(&outcome) > 100);
     let quiet = |h: &&Heard| h.at > begin + FAIR && h.at < end && (h.from == 1 || h.to == 1);
     assert_eq!(story.iter().find(quiet), None);
-    assert!(story.iter().any(|h| h.from == 1 && h.at > end), "it is known again");
+    assert!(story.iter().any(|h| h.from == 1 && h.at > end), "the connection must recover");
     let (story, outcome) = heard(SHORT, 3, &fault("link_half_open", ""), 1);
     let (begin, end) = span(&outcome);
     let during = sent_in(&story, (1, 2), (begin + 60_000, end));
-    assert!(during.filter(|h| h.at < end).count() > 50, "they dial anew and are heard");
+    assert!(during.filter(|h| h.at < end).count() > 50, "new connections must deliver messages");
 }
 
 #[test]
@@ -211,11 +212,11 @@ fn a_grey_link_is_slow_one_way() {
     assert!(grey.len() < sent && grey.len() > sent / 2, "{} of {sent}", grey.len());
     assert!(effects(&outcome) > grey.len() as u64);
     let after = story.iter().filter(|h| h.sent > span.1 + 1_000);
-    assert!(after.map(Heard::way).max().unwrap() < FAIR, "it is over");
+    assert!(after.map(Heard::way).max().unwrap() < FAIR, "latency must return to normal");
 }
 
 #[test]
-fn frames_of_one_class_vanish_and_no_others() {
+fn only_messages_of_one_class_are_dropped() {
     for talk in [STREAM, DATAGRAM] {
         let line = fault("class_lossy", "class=odd direction=in");
         let (story, outcome) = heard(talk, 3, &line, 1);
@@ -223,7 +224,10 @@ fn frames_of_one_class_vanish_and_no_others() {
         assert_eq!(sent_in(&story, (2, 1), span).find(|h| h.number % 2 == 1), None);
         let even = sent_in(&story, (2, 1), span).count();
         assert!(even > 50, "{even}");
-        assert!(sent_in(&story, (1, 2), span).any(|h| h.number % 2 == 1), "the other way");
+        assert!(
+            sent_in(&story, (1, 2), span).any(|h| h.number % 2 == 1),
+            "the other direction must be unaffected"
+        );
         assert!(effects(&outcome).abs_diff(2 * even as u64) < 10, "{}", effects(&outcome));
         assert!(
             story.iter().any(|h| (h.from, h.to) == (2, 1) && h.number % 2 == 1 && h.sent > span.1)
@@ -234,7 +238,7 @@ fn frames_of_one_class_vanish_and_no_others() {
 }
 
 #[test]
-fn connections_are_reset_at_both_ends_once_or_again_and_again() {
+fn connections_are_reset_once_or_repeatedly() {
     let dialled = |story: &[Heard]| -> BTreeSet<(u64, u64, u64)> {
         let here = story.iter().filter(|h| h.from == 1 || h.to == 1);
         here.map(|h| (h.from, h.to, h.dialled)).collect()
@@ -249,15 +253,15 @@ fn connections_are_reset_at_both_ends_once_or_again_and_again() {
 }
 
 #[test]
-fn a_slow_reader_keeps_its_senders_waiting_and_reads_all_in_the_end() {
+fn slow_reader_delays_messages_and_eventually_reads_all() {
     let (story, outcome) = heard(STREAM, 3, &fault("reader_slow", "rate=0B/s"), 1);
     let (begin, end) = span(&outcome);
     let quiet = |h: &&Heard| h.to == 1 && h.at > begin + FAIR && h.at < end;
     assert_eq!(story.iter().find(quiet), None);
-    assert!(sent_in(&story, (2, 1), (begin, end)).count() > 100, "what waited is read");
-    assert!(longest_gap(&story, 1, 2) < 8_000, "it talks all the while");
+    assert!(sent_in(&story, (2, 1), (begin, end)).count() > 100, "delayed messages must be read");
+    assert!(longest_gap(&story, 1, 2) < 8_000, "the slow reader must keep sending");
     assert!(effects(&outcome) > 200);
-    // 64 bytes every 2 ms from each of two are 64 KB/s.
+    // Two senders, each sending 64 bytes every 2 ms, total 64 KB/s.
     let (story, outcome) = heard(STREAM, 3, &fault("reader_slow", "rate=32KB/s"), 1);
     let (begin, end) = span(&outcome);
     let read = story.iter().filter(|h| h.to == 1 && h.at > begin && h.at < end).count();
@@ -265,9 +269,10 @@ fn a_slow_reader_keeps_its_senders_waiting_and_reads_all_in_the_end() {
     assert!(copies(&story).values().all(|c| c.len() == 1));
 }
 
-/// Under two lines of a kind, one inside or across the other, all is well again when both have ended.
+/// After two nested or partly overlapping faults of one kind have ended, the network is back to
+/// normal.
 #[test]
-fn overlaps_end_as_if_they_had_never_been() {
+fn network_recovers_after_overlapping_faults() {
     let kinds = [
         "frames_duplicated",
         "frames_reordered",
@@ -296,7 +301,7 @@ fn overlaps_end_as_if_they_had_never_been() {
             assert!(after.iter().all(|h| h.whole && h.way() < FAIR), "{kind}");
             let mut of: BTreeMap<(u64, u64), Vec<u64>> = BTreeMap::new();
             after.iter().for_each(|h| of.entry((h.from, h.to)).or_default().push(h.number));
-            assert_eq!(of.len(), 6, "{kind}: somebody is not heard");
+            assert_eq!(of.len(), 6, "{kind}: a link delivers nothing");
             for numbers in of.values_mut() {
                 numbers.sort_unstable();
                 assert!(numbers.windows(2).all(|w| w[1] == w[0] + 1), "{kind}: {numbers:?}");
@@ -305,7 +310,8 @@ fn overlaps_end_as_if_they_had_never_been() {
     }
 }
 
-/// All kinds at once, drawn. Damage that arrives would be believed by the toy, and is caught.
+/// All kinds together, with random parameters. All corruption is caught, because the test node
+/// would trust corrupt data.
 const ALL: &str = r#"
 frames_duplicated share=1%..60% within=1ms..100ms direction=both|out|in
 frames_reordered share=1%..60% by=1ms..100ms
@@ -326,7 +332,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_kept_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
+    fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let lines = faults("when=0ms..500ms lasts=10ms..200ms times=1..2", ALL);
         let (registry, _) = registry(SHORT);
         let scenario = WAITED.scenario(registry, &lines);

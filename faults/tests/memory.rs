@@ -1,5 +1,6 @@
-//! Memory limits and collectors under toy nodes that state what they hold: a world that stops and what it
-//! does to heartbeats and work, refusals, processes that are ended, and all of it beside faults.
+//! Tests of memory limits and garbage collectors, with nodes that declare their allocations. They
+//! cover the effect of stop-the-world pauses on heartbeats and work, failed allocations, OOM kills,
+//! and their interaction with faults.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -49,7 +50,8 @@ fn lines<'a>(outcome: &'a Outcome, host: &str, word: &str) -> Vec<&'a Line> {
     outcome.trace.iter().filter(|line| line.host == host && line.word == word).collect()
 }
 
-/// What a node tells: who it is, what it did, and how long that took in microseconds.
+/// Records of (host, activity, value). The value is a duration in microseconds, or a memory size in
+/// bytes.
 type Story = Told<(String, &'static str, u64)>;
 
 fn tell(story: &Story, host: &Host, what: &'static str, from: Mono) {
@@ -62,7 +64,7 @@ fn spans(story: &Story, host: &str, what: &str) -> Vec<u64> {
     of.map(|s| s.2).collect()
 }
 
-/// On threads of their own: a heart that beats every 5 ms, and work of 20 ms each time.
+/// Spawns two threads: a heartbeat every 5 ms, and a worker that repeatedly runs 20 ms jobs.
 fn lives(host: &Host, story: &Story) {
     let own = host.clone();
     let tells = story.clone();
@@ -93,11 +95,11 @@ enum Buffers {
     Fresh,
     /// The same one for all.
     Pooled,
-    /// New ones, and a collection after every tenth.
+    /// A new one for every request, with a forced collection after every tenth.
     Collected,
 }
 
-/// n1 serves a request every 5 ms; all hosts live.
+/// n1 serves a request every 5 ms. All hosts run the heartbeat and the worker.
 async fn serves(host: Host, buffers: Buffers, story: Story) -> std::io::Result<()> {
     lives(&host, &story);
     let memory = host.memory();
@@ -128,15 +130,15 @@ fn a_collection_stops_every_thread_of_its_host_and_of_no_other() {
     let (outcome, story) = served(Buffers::Fresh, "");
     let collections = lines(&outcome, "n1", "collected");
     assert!(collections.len() >= 3, "{collections:?}");
-    // 45 MB of garbage and the pool: 4 MB are the runtime's.
+    // 45 MB of garbage is freed. The 1 MB pool and the runtime's 4 MB remain.
     let said = "took 185.000 ms, 45000000 bytes freed, 5000000 left";
     assert!(collections[0].text.contains(said), "{}", collections[0].text);
     // A clock may be off by 50 parts per million.
     let late = |spans: Vec<u64>| spans.iter().filter(|us| **us > 184_980).count();
     assert_eq!(late(spans(&story, "n1", "beat")), collections.len());
     let works = spans(&story, "n1", "work");
-    // Work under way keeps what it has done and takes longer by the stop; where the worker rests
-    // when the world stops, no work does.
+    // A job in progress keeps its progress and takes longer by the pause. If the worker is idle
+    // when the pause starts, no job is prolonged.
     let plain = 19_990..=20_010;
     let longer = 204_980..=205_010;
     assert!(works.iter().all(|us| plain.contains(us) || longer.contains(us)), "{works:?}");
@@ -160,8 +162,9 @@ fn pooled_buffers_leave_nothing_to_collect_and_early_collections_are_short() {
     assert!(most(&tidy, "beat") < 60_000 && most(&ill, "beat") > 185_000);
 }
 
-/// A collection of n1 that begins under load when nothing else happens: its number, when it ends, and a
-/// moment 85 ms before that, in milliseconds of the load, which begins after a second.
+/// Finds a collection on n1 during the load phase of a run without faults. Returns its index, its
+/// end time (ns), and the time 85 ms before its end, in milliseconds since the load phase began at
+/// 1 s.
 fn collection_under_load() -> (usize, u64, u64) {
     let (plain, _) = served(Buffers::Fresh, "");
     let ends: Vec<u64> = lines(&plain, "n1", "collected").iter().map(|line| line.at).collect();
@@ -180,13 +183,13 @@ fn a_pause_in_the_middle_of_a_collection_prolongs_it() {
     assert!(again.text.contains("took 185.000 ms"), "{}", again.text);
     let beats = spans(&story, "n1", "beat");
     assert!(beats.iter().any(|us| (485_000..492_000).contains(us)), "{beats:?}");
-    // To whoever reads the story the host stood still before the fault, and n2 did not.
+    // The timeline marks n1 as already paused when the fault starts, and n2 as running.
     let struck = paused.trace.iter().find(|line| line.word == "fault").expect("a fault");
     assert_eq!(struck.marks, ['~', '.', '.']);
 }
 
 #[test]
-fn a_crash_in_the_middle_of_a_collection_leaves_the_next_boot_nothing_of_it() {
+fn crash_during_a_collection_does_not_affect_the_next_boot() {
     let (which, _, at) = collection_under_load();
     for kind in ["crash", "power_loss"] {
         let rest = format!("on=n1 when={at}ms lasts=20ms");
@@ -201,15 +204,15 @@ fn a_crash_in_the_middle_of_a_collection_leaves_the_next_boot_nothing_of_it() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused_and_the_node_may_go_on() {
+fn oversized_allocation_fails_and_the_node_continues() {
     let node = |host: Host, story: Story| async move {
         let memory = host.memory();
         let refused = |outcome: std::io::Result<host::Reservation>| {
             outcome.err().map(|why| why.kind()) == Some(ErrorKind::OutOfMemory)
         };
-        assert!(refused(memory.claim("image", 61 * MB)), "no object is that large");
+        assert!(refused(memory.claim("image", 61 * MB)), "exceeds the object size limit");
         let mut table = memory.claim("table", 50 * MB)?;
-        assert!(refused(memory.claim("image", 50 * MB)), "there is no room for it");
+        assert!(refused(memory.claim("image", 50 * MB)), "exceeds the heap limit");
         assert!(table.set(120 * MB).is_err() && table.bytes() == 50 * MB);
         table.set(10 * MB)?;
         drop(memory.claim("image", 50 * MB)?);
@@ -224,7 +227,7 @@ fn what_does_not_fit_is_refused_and_the_node_may_go_on() {
 }
 
 #[test]
-fn a_node_that_gives_up_over_a_refusal_is_started_again() {
+fn node_that_exits_on_a_failed_allocation_is_restarted() {
     let node = |host: Host, _| async move {
         let mut table = host.memory().claim("table", MB)?;
         for n in 2.. {
@@ -242,7 +245,7 @@ fn a_node_that_gives_up_over_a_refusal_is_started_again() {
     assert!(ends[0].text.contains("do not fit"), "{}", ends[0].text);
 }
 
-/// Grows by 1 MB every 10 ms, and tells what it still could do after the refusal.
+/// Grows by 1 MB every 10 ms, and records how far it gets after an allocation fails.
 async fn grows(host: Host, story: Story) -> std::io::Result<()> {
     struct Ends(Story);
     impl Drop for Ends {
@@ -270,11 +273,11 @@ async fn grows(host: Host, story: Story) -> std::io::Result<()> {
 }
 
 #[test]
-fn a_process_over_its_limit_is_ended_at_once_and_started_after_a_second() {
+fn process_over_its_limit_is_killed_and_restarted_after_a_second() {
     let limits: [(&str, &[(&str, &str)]); 3] = [
         ("none", &[("memory_limit", "30MB")]),
         ("v8", &[("memory_collector", "v8"), ("memory_heap_limit", "30MB")]),
-        // The heap may grow beyond what the container has.
+        // The heap limit is above the container's limit.
         ("dotnet_server", &[("memory_collector", "dotnet_server"), ("memory_limit", "30MB")]),
     ];
     for (name, constants) in limits {
@@ -300,7 +303,7 @@ crash when=0ms..1800ms lasts=1ms..300ms times=1..3
 cpu_steal when=0ms..1500ms lasts=10ms..400ms times=1..3
 "#;
 
-/// Keeps some of what it allocates, so that its process is ended now and then.
+/// Retains some of its allocations, so that its process is occasionally killed.
 async fn hoards(host: Host) -> std::io::Result<()> {
     lives(&host, &Story::default());
     let memory = host.memory();
@@ -322,7 +325,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 6, ..ProptestConfig::default() })]
 
     #[test]
-    fn memory_is_the_same_again_and_under_a_replayed_plan(
+    fn memory_model_is_deterministic_and_replays(
         seed in 0u64..1_000_000, v8 in any::<bool>(),
     ) {
         let registry = registry(|host, _| hoards(host));

@@ -1,6 +1,6 @@
-//! Moments on disks as descriptions of when a fault acts: a crash that waited for a sync or a rename is
-//! written down with its time, and the whole trace of its replay tells after which moment that was. Waiting
-//! for that moment is the same run; waiting for the next one is another.
+//! Tests of disk events as fault triggers. A crash triggered by an fsync or a rename is saved with
+//! its time, and the full trace of its replay identifies the preceding disk event. Triggering on
+//! that event reproduces the run. Triggering on the next one gives a different run.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use seed::scenario::Scenario;
 
 use crate::bench::{CLASS, Toy, WAITED, ms, passes, registry};
 
-/// When the load begins, in nanoseconds.
+/// The start of the load phase, in nanoseconds.
 const BOOT: Time = 1_000_000_000;
 
-/// Writes, syncs and renames a file again and again.
+/// Repeatedly writes, fsyncs and renames a file.
 async fn saves(host: Host) -> std::io::Result<()> {
     let disk = host.disk();
     loop {
@@ -42,7 +42,7 @@ fn scenario(registry: &Registry, event: &str) -> Arc<Scenario> {
 }
 
 #[test]
-fn a_moment_says_as_well_as_a_time_when_a_fault_acts() {
+fn event_trigger_reproduces_a_timed_fault() {
     let registry = registry(|host, _| saves(host));
     for (event, seed) in ["synced", "dir_synced", "renamed"].into_iter().zip(3..) {
         let scenario = scenario(registry, event);
@@ -51,11 +51,11 @@ fn a_moment_says_as_well_as_a_time_when_a_fault_acts() {
             passes(&scenario, registry, &options)
         };
         let drawn = run(&scenario, registry, &Options::seed(seed)).unwrap();
-        assert!(drawn.moments.is_empty(), "only a whole trace has them");
+        assert!(drawn.moments.is_empty(), "only a full trace records disk events");
         let seen = replay(drawn.plan(), Trace::Full);
-        assert_eq!(seen.digest, drawn.digest, "writing down changes nothing");
+        assert_eq!(seen.digest, drawn.digest, "tracing must not change the run");
         let line = &seen.fired[0];
-        let when = waited(&seen, line, BOOT).expect("a moment before it");
+        let when = waited(&seen, line, BOOT).expect("a disk event precedes the fault");
         let with = |when: When| {
             let mut plan = drawn.plan();
             plan.exact[0].when = Some(when);

@@ -1,11 +1,11 @@
-//! Devices that stall and networks that part, on toy nodes: n1 asks n2 again and again and syncs a file.
-//! What a fault does is seen by the node alone.
+//! Tests of disk stalls and network partitions. n1 repeatedly sends a request to n2 and fsyncs a
+//! file, and records how long each takes.
 
 use seed::outcome::Outcome;
 
 use crate::bench::{Asked, effects, fault, outcome, talker, telling, told};
 
-/// What n1 saw, in milliseconds.
+/// Runs the nodes under `faults` and returns the outcome and n1's timings in milliseconds.
 fn talks(faults: &str) -> (Outcome, Vec<Asked>) {
     let (registry, story) = telling(talker);
     let outcome = outcome(registry, faults, 1);
@@ -17,7 +17,7 @@ fn at(on: &str, when: u64, lasts: u64, rest: &str) -> String {
     format!("on={on} when={when}ms lasts={lasts}ms {rest}")
 }
 
-/// The answers and the syncs that took longer than 50 ms.
+/// Returns the round-trip times and the fsync times that exceed 50 ms.
 fn slow(story: &[Asked]) -> (Vec<u64>, Vec<u64>) {
     let over = |took: u64| (took > 50).then_some(took);
     let answers = story.iter().filter_map(|asked| over(asked.1)).collect();
@@ -25,15 +25,15 @@ fn slow(story: &[Asked]) -> (Vec<u64>, Vec<u64>) {
 }
 
 #[test]
-fn a_stalled_disk_holds_one_sync_and_then_goes_on() {
+fn disk_stall_blocks_one_fsync_and_then_recovers() {
     let (outcome, story) = talks(&fault("disk_stall", &at("n1", 200, 300, "")));
     let (answers, syncs) = slow(&story);
-    assert!(answers.is_empty(), "the network is well: {answers:?}");
+    assert!(answers.is_empty(), "the network must be unaffected: {answers:?}");
     assert!(matches!(syncs[..], [took] if (290..=310).contains(&took)), "{syncs:?}");
     assert!(effects(&outcome, "disk_stall") >= 1);
     let (outcome, story) = talks(&fault("disk_stall", &at("n3", 200, 300, "")));
     assert_eq!(slow(&story), (vec![], vec![]), "another host's device");
-    assert_eq!(effects(&outcome, "disk_stall"), 0, "nobody asked n3's");
+    assert_eq!(effects(&outcome, "disk_stall"), 0, "n3 does not use its disk");
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn stalls_that_overlap_end_with_the_last() {
         let (outcome, story) = talks(&format!("{one}{two}"));
         let (_, syncs) = slow(&story);
         assert!(matches!(syncs[..], [took] if (490..=510).contains(&took)), "{syncs:?}");
-        assert!(effects(&outcome, "disk_stall") >= 2, "each finds the sync there");
+        assert!(effects(&outcome, "disk_stall") >= 2, "each stall must count the blocked fsync");
     }
 }
 
@@ -54,14 +54,14 @@ fn a_partition_cuts_off_its_side_and_heals() {
         let rest = format!("direction={direction}");
         let (outcome, story) = talks(&fault("network_partition", &at("n1", 200, 300, &rest)));
         let (answers, syncs) = slow(&story);
-        // What was lost is sent again after 200 ms and after 400 ms more.
+        // A lost message is retransmitted after 200 ms, and again after a further 400 ms.
         assert!(matches!(answers[..], [took] if (290..=800).contains(&took)), "{answers:?}");
         assert!(syncs.is_empty() && story.last().unwrap().0 > 900, "{direction}: {story:?}");
         assert!(effects(&outcome, "network_partition") >= 1, "{direction}");
     }
     let (outcome, story) = talks(&fault("network_partition", &at("n3", 200, 300, "")));
     assert_eq!(slow(&story), (vec![], vec![]), "n1 and n2 are on one side");
-    assert_eq!(effects(&outcome, "network_partition"), 0, "nobody asks n3");
+    assert_eq!(effects(&outcome, "network_partition"), 0, "n3 has no traffic");
 }
 
 #[test]
@@ -71,6 +71,6 @@ fn partitions_that_overlap_heal_only_what_they_cut() {
     let (outcome, story) = talks(&format!("{one}{two}"));
     let (answers, _) = slow(&story);
     assert!(matches!(answers[..], [took] if (490..=1_200).contains(&took)), "{answers:?}");
-    assert!(story.last().unwrap().1 < 50, "all is well in the end");
-    assert!(effects(&outcome, "network_partition") >= 1, "one frame is under way at a time");
+    assert!(story.last().unwrap().1 < 50, "the network must recover");
+    assert!(effects(&outcome, "network_partition") >= 1, "only one message is in flight at a time");
 }

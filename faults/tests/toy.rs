@@ -1,5 +1,6 @@
-//! Each fault on a toy node that knows nothing of it: three hosts that write, sync, read their clocks and
-//! talk to each other, and one that answers an orderly stop. What a fault does is seen by the node alone.
+//! Tests of `stop`, `disk_full`, and clock, link and device faults. The test nodes write, fsync,
+//! read their clocks, exchange messages or handle a graceful stop, and record only what they
+//! observe.
 
 use host::{Host, OpenMode};
 use proptest::prelude::*;
@@ -17,7 +18,8 @@ fn outcome(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
 
 // stop
 
-/// A node that takes `takes` to end after it was asked; it tells of boots and orderly ends.
+/// A node that takes `shutdown_ms` to exit after a stop request. n1 records its boots and graceful
+/// exits.
 fn stopper(takes: u64) -> (&'static Registry, Told<&'static str>) {
     let story = Told::default();
     let tells = story.clone();
@@ -27,7 +29,7 @@ fn stopper(takes: u64) -> (&'static Registry, Told<&'static str>) {
             let first = host.name() == "n1";
             let tell = |what| story.lock().unwrap().extend(first.then_some(what));
             tell("boots");
-            // Somebody has to have something to do, or the run is a deadlock.
+            // Keep a timer pending, or the run is reported as a deadlock.
             let clock = host.clock();
             drop(host.thread("other").spawn("ticks", async move {
                 loop {
@@ -62,7 +64,7 @@ fn a_node_that_stops_slowly_is_booted_as_soon_as_it_has_ended() {
 }
 
 #[test]
-fn a_node_that_still_stops_at_the_heal_is_booted_afterwards() {
+fn node_still_stopping_at_the_heal_is_restarted_afterwards() {
     let (registry, story) = stopper(920);
     outcome(registry, &fault("stop", "on=n1 when=100ms"), 1);
     assert_eq!(told(&story), ["boots", "ends", "boots"]);
@@ -71,7 +73,7 @@ fn a_node_that_still_stops_at_the_heal_is_booted_afterwards() {
 #[test]
 fn stops_crashes_and_power_losses_nest() {
     for kind in ["crash", "power_loss", "stop"] {
-        // Inside the stop: the host is down until the stop ends.
+        // The other fault is nested inside the stop, so the host stays down until the stop ends.
         let (registry, story) = stopper(150);
         let inner = fault(kind, "on=n1 when=120ms lasts=50ms");
         let inside = outcome(registry, &format!("{}{inner}", fault("stop", STOP)), 1);
@@ -80,7 +82,8 @@ fn stops_crashes_and_power_losses_nest() {
         assert_eq!(story.iter().filter(|s| **s == "ends").count(), ended, "{kind}: {story:?}");
         assert_eq!(story.iter().filter(|s| **s == "boots").count(), 2, "{kind}: {story:?}");
         assert_eq!(effects(&inside, "stop"), stops, "{kind}");
-        // Around the stop: it asks nobody, and the outer one boots.
+        // The other fault encloses the stop, so no stop request is sent and the outer fault
+        // restarts the host.
         let (registry, story) = stopper(0);
         let outer = fault(kind, "on=n1 when=50ms lasts=500ms");
         outcome(registry, &format!("{}{outer}", fault("stop", STOP)), 1);
@@ -111,8 +114,8 @@ async fn filler(host: Host, told: Told<(u64, bool)>) -> std::io::Result<()> {
         let at = clock.now().since(start).as_millis() as u64;
         if let Err(why) = &outcome {
             assert_eq!(why.kind(), std::io::ErrorKind::StorageFull);
-            assert_eq!(file.len().await?, before, "a refused append left something");
-            // In place there is room, and what is cut makes room.
+            assert_eq!(file.len().await?, before, "a rejected append changed the file");
+            // Overwriting in place needs no space, and truncating frees space.
             let rest = other.len().await? - 10;
             other.write_at(CLASS, vec![(0, vec![8; rest as usize].into())]).await?;
             file.sync(CLASS).await?;
@@ -128,7 +131,7 @@ async fn filler(host: Host, told: Told<(u64, bool)>) -> std::io::Result<()> {
 }
 
 #[test]
-fn a_full_disk_refuses_writes_and_has_room_again() {
+fn full_disk_rejects_writes_and_recovers() {
     let (registry, story) = telling(filler);
     let first = fault("disk_full", "on=n1 when=300ms lasts=300ms");
     let second = "on=n1 when=500ms lasts=200ms leaves=3KB";
@@ -138,15 +141,15 @@ fn a_full_disk_refuses_writes_and_has_room_again() {
     assert_eq!(effects(&outcome, "disk_full"), refused.len() as u64);
     let first = refused[0];
     let last = refused[refused.len() - 1];
-    // The boot takes a while, and the load begins later still.
+    // The node's times are offset from the load phase by the boot, so compare only their range.
     assert!(refused.len() > 20 && last - first < 410, "{refused:?}");
     assert!(told(&story).iter().any(|(at, ok)| *ok && *at > last), "it never recovers");
 }
 
 // Clocks.
 
-/// Sleeps of 10 ms each on n1 and on n2, as the other host's clock sees them is not asked: how many end in a
-/// second of virtual time tells how fast a clock runs. No sleep may end early on its own clock.
+/// Repeatedly sleeps for 10 ms. The number of sleeps that finish in a given virtual time measures
+/// the clock's rate. No sleep may end early by its own clock.
 async fn sleeper(host: Host, told: Told<(String, u64, i64)>) -> std::io::Result<()> {
     let clock = host.clock();
     let origin = (clock.now(), clock.wall());
@@ -179,10 +182,11 @@ fn alarms_follow_a_clock_that_drifts() {
     for (direction, fast) in [("fast", true), ("slow", false)] {
         let rest = format!("on=n1 when=0ms lasts=800ms by=40% direction={direction}");
         let (outcome, drifting, right, _) = sleeps(&fault("clock_drift", &rest), 1);
-        // Each of 48 to 112 rings reads the clock some five to nine times, also on the way to its timer.
+        // Each of the 48 to 112 alarms reads the clock five to nine times, including reads to set
+        // its timer.
         let booked = effects(&outcome, "clock_drift");
         assert!((250..1_200).contains(&booked), "{direction}: {booked}");
-        // 800 ms at 40 % are 32 rings more or fewer.
+        // A drift of 40% over 800 ms gives 32 more or fewer alarms.
         let apart = drifting as i64 - right as i64;
         let expected = if fast { 28..=36 } else { -36..=-28 };
         assert!(expected.contains(&apart), "{direction}: {drifting} and {right} rings");
@@ -205,7 +209,7 @@ fn the_wall_clock_steps_and_steps_back() {
 const STEADY_LINKS: Toy<'_> =
     Toy { constants: &[("link_latency", "p0 60us, p100 60us")], ..WAITED };
 
-/// The worst round trip and sync of a run, the last of each, and the run.
+/// Returns the outcome, the longest (round trip, fsync) times, and the last such pair.
 fn talks(faults: &str, seed: u64) -> (Outcome, (u64, u64), (u64, u64)) {
     let (registry, story) = telling(talker);
     let outcome = STEADY_LINKS.outcome(registry, faults, seed);
@@ -217,7 +221,7 @@ fn talks(faults: &str, seed: u64) -> (Outcome, (u64, u64), (u64, u64)) {
 }
 
 #[test]
-fn a_slow_link_adds_what_it_says_and_stops_doing_so() {
+fn slow_link_adds_its_delay_and_recovers() {
     let (_, fair, _) = talks("", 1);
     let rest = "on=n1 when=100ms lasts=500ms adds=30ms";
     for (direction, added) in [("both", 60_000), ("out", 30_000), ("in", 30_000)] {
@@ -228,11 +232,11 @@ fn a_slow_link_adds_what_it_says_and_stops_doing_so() {
         assert!(effects(&outcome, "link_slow") > 5, "{direction}");
     }
     let clients = fault("link_slow", &format!("{rest} direction=both others=clients"));
-    assert_eq!(talks(&clients, 1).1, fair, "the toy's clients are not asked");
+    assert_eq!(talks(&clients, 1).1, fair, "links to clients carry no traffic");
 }
 
 #[test]
-fn a_lossy_link_delays_streams_and_stops_doing_so() {
+fn lossy_link_delays_streams_and_recovers() {
     let rest = "on=n2 when=100ms lasts=300ms loss=10%";
     let mut lost = 0;
     let mut fair = 0;
@@ -240,7 +244,8 @@ fn a_lossy_link_delays_streams_and_stops_doing_so() {
         let (outcome, worst, last) = talks(&fault("link_lossy", rest), seed);
         lost += effects(&outcome, "link_lossy");
         fair = fair.max(talks("", seed).1.0);
-        // One loss costs the retransmission timeout of 200 ms; a frame with three is not back in time.
+        // One loss costs the 200 ms retransmission timeout. A message lost three times would not
+        // arrive in time.
         assert!(worst.0 < 10 * fair || worst.0 >= 200_000, "seed {seed}: {worst:?}");
         assert!(last.0 < 10 * fair, "seed {seed}: {last:?}");
     }
@@ -248,7 +253,7 @@ fn a_lossy_link_delays_streams_and_stops_doing_so() {
 }
 
 #[test]
-fn a_slow_disk_takes_its_time_and_stops_doing_so() {
+fn slow_disk_delays_fsyncs_and_recovers() {
     let rest = "on=n1 when=100ms lasts=500ms factor=50";
     let (outcome, worst, last) = talks(&fault("disk_slow", rest), 1);
     let (_, fair, _) = talks("", 1);
@@ -259,7 +264,7 @@ fn a_slow_disk_takes_its_time_and_stops_doing_so() {
 
 // Plans.
 
-/// All new faults at once, drawn.
+/// The faults of this file together, with random parameters.
 const ALL: &str = r#"
 stop on=one lasts=10ms..300ms
 link_slow on=minority adds=1ms..50ms direction=both|out|in others=nodes|clients|all lasts=10ms..500ms
@@ -274,7 +279,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_kept_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
+    fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let registry = registry(bears);
         let lines = faults("when=0ms..800ms times=1..3", ALL);
         let drawn = outcome(registry, &lines, seed);

@@ -1,5 +1,5 @@
-//! What tests of faults on toy nodes share: two loads, one of which tells to what its clients are urged, a
-//! vocabulary with one node, small scenarios, runs that must pass, and nodes that do a little of everything.
+//! Shared helpers for fault tests: two workloads (one records its clients' retry hints), a registry
+//! with one node, small scenarios, runners that assert a pass, and general-purpose test nodes.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -25,10 +25,11 @@ pub fn told<T: Clone>(told: &Told<T>) -> Vec<T> {
     told.lock().unwrap().clone()
 }
 
-/// What a client was urged to, by its number and the millisecond of its clock since it began.
+/// A sample of a client's retry hints: (client number, milliseconds since it started, hints).
 pub type Urged = (u64, u64, Urges);
 
-/// A load that lasts as long as the scenario. Its clients may ask every 10 ms to what they are urged.
+/// A workload that runs until the scenario ends. If `samples` is set, each client records its retry
+/// hints every 10 ms.
 #[derive(Clone)]
 struct Lasts {
     clients: u64,
@@ -66,7 +67,7 @@ thread_local! {
     pub static URGED: Told<Urged> = Told::default();
 }
 
-/// A vocabulary with one node, the loads, and all faults.
+/// Returns a registry with the node `run`, both test workloads and all faults.
 pub fn registry<F, R>(run: R) -> &'static Registry
 where
     F: Future<Output = std::io::Result<()>> + Send + 'static,
@@ -86,7 +87,7 @@ where
     })
 }
 
-/// The same for a node that tells what it sees.
+/// Like `registry`, but also passes the node shared state in which to record its observations.
 pub fn telling<S, F, R>(run: R) -> (&'static Registry, S)
 where
     S: Clone + Default + Send + Sync + 'static,
@@ -98,7 +99,7 @@ where
     (registry(move |host, _| run(host, tells.clone())), story)
 }
 
-/// A small scenario: the keys that say how long it lasts, its hosts, its load, and constants of the machine.
+/// A small scenario: its duration keys as TOML, host count, workload kind and profile overrides.
 #[derive(Clone, Copy)]
 pub struct Toy<'a> {
     pub times: &'a str,
@@ -136,7 +137,7 @@ impl Toy<'_> {
         self.read(registry, faults).unwrap_or_else(|p| panic!("{p:?}"))
     }
 
-    /// Runs the node under the faults; a verdict of the machinery is a failure of the test.
+    /// Runs the node under `faults` and asserts that the run passes.
     pub fn outcome(&self, registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
         passes(&self.scenario(registry, faults), registry, &Options::seed(seed))
     }
@@ -152,7 +153,7 @@ pub fn outcome(registry: &'static Registry, faults: &str, seed: u64) -> Outcome 
     WATCHED.outcome(registry, faults, seed)
 }
 
-/// The run again by the plan that it wrote down, which has so many lines at least.
+/// Replays a run from its saved plan, which must have at least `min_entries` entries.
 pub fn replayed(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
@@ -169,7 +170,7 @@ pub fn effects(outcome: &Outcome, kind: &str) -> u64 {
     outcome.faults.iter().find(|f| f.kind == kind).map_or(0, |f| f.effects)
 }
 
-/// A fault as a scenario describes it; `rest` is `KEY=VALUE KEY=VALUE`.
+/// Returns the TOML of one `[[fault]]`. `rest` has the form `KEY=VALUE KEY=VALUE`.
 pub fn fault(kind: &str, rest: &str) -> String {
     let line = |word: &str| {
         let (key, value) = word.split_once('=').expect("a key and a value");
@@ -180,7 +181,8 @@ pub fn fault(kind: &str, rest: &str) -> String {
     format!("[[fault]]\nkind = \"{kind}\"\n{rest}")
 }
 
-/// One fault a line: its kind, and the rest; the line itself need not say what is common to all.
+/// Returns one `[[fault]]` per line of `lines`, each of the form `KIND KEY=VALUE ...`. `common`
+/// supplies defaults for keys that a line omits.
 pub fn faults(common: &str, lines: &str) -> String {
     let one = |line: &str| {
         let (kind, rest) = line.split_once(' ').unwrap_or((line, ""));
@@ -191,8 +193,8 @@ pub fn faults(common: &str, lines: &str) -> String {
     lines.trim().lines().map(one).collect()
 }
 
-/// n1 asks n2 again and again and syncs a file: when it asked, how long the answer took, and how long the
-/// sync, in microseconds.
+/// One iteration of `echo_and_fsync` on n1: (start time, round-trip time to n2, append and fsync
+/// time), in microseconds.
 pub type Asked = (u64, u64, u64);
 
 pub async fn talker(host: Host, told: Told<Asked>) -> std::io::Result<()> {
@@ -229,7 +231,7 @@ pub async fn talker(host: Host, told: Told<Asked>) -> std::io::Result<()> {
     std::future::pending().await
 }
 
-/// A node that does a little of everything and bears everything.
+/// A node that uses the network, disk and clocks, and tolerates network, write and fsync errors.
 pub async fn bears(host: Host, members: Members) -> std::io::Result<()> {
     let me = host.name().to_string();
     let served = host.clone();

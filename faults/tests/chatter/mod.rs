@@ -1,6 +1,6 @@
-//! A toy node for faults of the network, and what its hosts hear: every host tells every other one where
-//! it stands, again and again, over streams that it dials anew now and then or over datagrams.
-//! Whatever a host learns of a fault, it learns by what arrives; an answer says no more than that.
+//! A test node for network faults. Every host repeatedly sends numbered, timestamped messages to
+//! every other host, over datagrams or over streams that it may periodically reopen. Faults are
+//! observed only through the messages that arrive. A response only echoes the message.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,14 +12,16 @@ use seed::registry::Registry;
 
 use crate::bench::{self, Toy, WAITED, ms};
 
-/// A frame that arrived. Times in microseconds on the hosts' clocks, which no fault here touches.
+/// A received message. Times are in microseconds on the hosts' clocks, which these faults do not
+/// affect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heard {
     pub at: u64,
     pub sent: u64,
     pub from: u64,
     pub to: u64,
-    /// Which of the sender's connections, and which of those that the receiver accepted.
+    /// The index of the connection among those that the sender opened. `accepted` is its index at
+    /// the receiver.
     pub dialled: u64,
     pub accepted: u64,
     pub number: u64,
@@ -27,7 +29,7 @@ pub struct Heard {
 }
 
 impl Heard {
-    /// How long it was under way; clocks run apart a little.
+    /// The time in transit, in microseconds. Saturates at zero, because the clocks differ slightly.
     pub fn way(&self) -> u64 {
         self.at.saturating_sub(self.sent)
     }
@@ -35,17 +37,17 @@ impl Heard {
 
 pub type Story = Arc<Mutex<Vec<Heard>>>;
 
-/// The longest that a frame is under way in fair weather (us): the profile's 5 ms, and clocks that differ.
+/// The maximum latency without faults (us): the profile's 5 ms plus clock skew.
 pub const FAIR: u64 = 5_500;
 
-/// How the hosts talk.
+/// The traffic pattern between hosts.
 #[derive(Clone, Copy)]
 pub struct Talk {
     pub style: Style,
-    /// Frames after which a connection is closed and another dialled.
+    /// The number of messages after which the sender closes the connection and opens another.
     pub frames: u64,
     pub every: Duration,
-    /// Whether whoever hears a frame says so, which ends the connection.
+    /// Whether the receiver echoes each message, which makes the sender close the connection.
     pub answers: bool,
 }
 
@@ -59,8 +61,8 @@ pub const ASKING: Talk = Talk { every: Duration::from_millis(20), answers: true,
 pub const SHORT: Talk = Talk { frames: 10, ..STREAM };
 pub const DATAGRAM: Talk = Talk { style: Style::Datagram, ..STREAM };
 
-/// A node that was booted at the start of the run: clocks begin at whole seconds of their own, so the time
-/// since then is known.
+/// The state of one node, booted at the start of the run. Each clock starts at a whole second
+/// (`origin`), so the time since the start of the run can be computed.
 #[derive(Clone)]
 struct Chatter {
     host: Host,
@@ -75,7 +77,7 @@ impl Chatter {
         (self.host.clock().now().0 - self.origin) / 1_000
     }
 
-    /// Tells what it hears on a connection.
+    /// Records every message received on a connection.
     async fn hears(self, from: u64, accepted: u64, mut rx: Receiver, mut tx: Sender) {
         while let Ok(Some(frame)) = rx.recv().await {
             let bytes = frame.to_bytes();
@@ -94,7 +96,7 @@ impl Chatter {
         }
     }
 
-    /// Talks to one peer for ever; what it sends is in turn of the classes `even` and `odd`.
+    /// Sends to one peer forever, alternating between the message classes `even` and `odd`.
     async fn talks(self, peer: String) {
         let clock = self.host.clock();
         for dialled in 0.. {
@@ -111,7 +113,7 @@ impl Chatter {
                 if tx.send(class, Chunks::from(frame)).await.is_err() {
                     break;
                 }
-                // What comes, if anything does, is an answer or the end.
+                // Reconnect after a response or when the connection closes.
                 if clock.within(self.talk.every, rx.recv()).await.is_some() {
                     break;
                 }
@@ -144,7 +146,8 @@ pub fn registry(talk: Talk) -> (&'static Registry, Story) {
     (bench::registry(run), story)
 }
 
-/// What was heard under the faults, and the run. A verdict of the machinery is a failure of the test.
+/// Runs the node under `faults`, asserts that the run passes, and returns the received messages and
+/// the outcome.
 pub fn heard(talk: Talk, hosts: u64, faults: &str, seed: u64) -> (Vec<Heard>, Outcome) {
     let (registry, story) = registry(talk);
     let outcome = Toy { hosts, ..WAITED }.outcome(registry, faults, seed);
@@ -161,14 +164,14 @@ pub fn fault(kind: &str, rest: &str) -> String {
     bench::fault(kind, &format!("on=n1 when=100ms lasts=300ms {rest}"))
 }
 
-/// The moments (us) at which the first fault of the run began, and 300 ms later.
+/// Returns the 300 ms interval (us) from the start of the run's first fault.
 pub fn span(outcome: &Outcome) -> (u64, u64) {
     let begin = outcome.fired[0].at / 1_000;
-    // What clocks run apart is left out.
+    // Trim both ends to allow for clock skew.
     (begin + 500, begin + 299_500)
 }
 
-/// Frames by (from, to, connection, number), and how often each was heard.
+/// Groups the received copies of each message by (from, to, connection, number).
 pub fn copies(story: &[Heard]) -> BTreeMap<(u64, u64, u64, u64), Vec<Heard>> {
     let mut out = BTreeMap::<_, Vec<Heard>>::new();
     for heard in story {
@@ -177,7 +180,7 @@ pub fn copies(story: &[Heard]) -> BTreeMap<(u64, u64, u64, u64), Vec<Heard>> {
     out
 }
 
-/// The longest time (us) between two arrivals from one host at another, within the span.
+/// Returns the longest time (us) between consecutive arrivals from `from` at `to`.
 pub fn longest_gap(story: &[Heard], from: u64, to: u64) -> u64 {
     let at: Vec<u64> =
         story.iter().filter(|h| (h.from, h.to) == (from, to)).map(|h| h.at).collect();
