@@ -1,7 +1,7 @@
-//! Who waits for an outcome. An answer that is dropped still answers: whatever path loses a
-//! proposal or a read (a snapshot that covers it, the end of the loop, a task that was cancelled,
-//! a mailbox that nobody reads any more), its caller learns that nobody will learn the outcome,
-//! at once and not by waiting out its time.
+//! The callback that delivers a request's outcome to its caller. Dropping a `Responder` calls it
+//! with `Stopped`. So when a proposal or a read is lost (a snapshot covers it, the loop exits, a
+//! task is cancelled, a mailbox is closed), the caller learns immediately that the outcome is
+//! unknown instead of timing out.
 
 use crate::ProposeError;
 
@@ -15,7 +15,7 @@ impl<T> Answer<T> {
         Answer(Some(Box::new(call)))
     }
 
-    /// Says what became of it.
+    /// Calls the callback with `outcome`.
     pub(crate) fn give(mut self, outcome: Result<T, ProposeError>) {
         if let Some(call) = self.0.take() {
             call(outcome);
@@ -37,7 +37,7 @@ mod tests {
     use std::sync::mpsc::channel;
 
     #[test]
-    fn an_answer_is_given_once_even_if_it_is_dropped() {
+    fn callback_runs_exactly_once_even_if_dropped() {
         let (tx, rx) = channel();
         let other = tx.clone();
         Answer::new(move |o| tx.send(o).unwrap()).give(Ok(7));

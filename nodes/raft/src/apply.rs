@@ -1,6 +1,6 @@
-//! The state machine's side of a group. Committed entries arrive in batches, go through the machine
-//! in order, and their proposers get the machine's reply. The machine sits behind a lock together
-//! with the position it stands for, so that a snapshot captures both or neither.
+//! The apply task. It receives committed entries in batches, applies them to the state machine in
+//! order, and sends the responses to the proposers. One lock guards both the state machine and its
+//! log position, so a snapshot always captures a consistent pair.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,59 +27,61 @@ use crate::snapshot::read::{Link, read};
 use crate::snapshot::take::TakeJob;
 use crate::{Applied, ProposeError};
 
-/// What a state machine has left to do, on the apply thread and on disk.
+/// Asynchronous work that a state machine still has to do, on the apply thread and on disk.
 pub type Settling = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
-/// What is replicated. Deterministic: the same entries lead to the same state on every host.
+/// The replicated state machine. It must be deterministic: the same entries produce the same state
+/// on every host.
 pub trait StateMachine: Send {
-    /// Whether this version knows what the command is. One that it does not know ends the node before
-    /// anything is applied that came with it.
+    /// Returns whether this version of the program recognises the command. An unknown command stops
+    /// the node before any entry of its batch is applied.
     fn knows(&self, context: &[u8]) -> bool {
         let _ = context;
         true
     }
-    /// Carries out one command and returns what its proposer is told.
+    /// Executes one command and returns the response for its proposer.
     fn apply(&mut self, index: u64, term: u64, context: &Bytes, data: &Bytes) -> Bytes;
-    /// The whole state, sharing large values.
+    /// Returns the full state. Large values are shared, not copied.
     fn snapshot(&self) -> Image;
-    /// Replaces the state by one that `snapshot` once returned.
+    /// Replaces the state with an image returned by `snapshot`.
     fn restore(&mut self, image: Chunks) -> io::Result<()>;
-    /// What changed since the entry at index `since` was applied, sharing large values; `None` if that
-    /// is not known, and only the whole state will do.
+    /// Returns the changes since the entry at index `since` was applied, sharing large values.
+    /// Returns `None` if they are not available and a full snapshot is needed.
     fn delta(&self, since: u64) -> Option<Image> {
         let _ = since;
         None
     }
-    /// Carries the state to that in which `delta` was asked, from one in which its `since` was applied
-    /// and nothing after it.
+    /// Applies changes returned by `delta`. The current state must be exactly the state at that
+    /// call's `since` index.
     fn patch(&mut self, delta: Chunks) -> io::Result<()> {
         drop(delta);
         Err(io::ErrorKind::Unsupported.into())
     }
-    /// A number that equal states share.
+    /// Returns a hash of the state. Equal states must have equal hashes.
     fn state_hash(&self) -> u64;
-    /// Bytes that a snapshot will serialise.
+    /// Returns the number of bytes that a snapshot will serialise.
     fn size(&self) -> u64;
-    /// Whether proposers wait for `settle` before they are answered.
+    /// Returns whether responses to proposers are delayed until the future from `settle` completes.
     fn settles(&self) -> bool {
         false
     }
-    /// What is left to do for all that was applied or restored since the last call. Its error ends
-    /// the node.
+    /// Returns the remaining work for everything applied or restored since the last call. If the
+    /// future fails, the node stops.
     fn settle(&mut self) -> Option<Settling> {
         None
     }
-    /// The kind of work that serialising a snapshot is.
+    /// Returns the `Work` kind used for serialising a snapshot.
     fn serializing(&self) -> &'static str {
         "snapshot_serialize"
     }
-    /// What has to be read before a snapshot can be made. Its error ends the snapshot.
+    /// Returns a future that reads the data needed for a snapshot, if any. If it fails, the
+    /// snapshot fails.
     fn gather(&self) -> Option<Settling> {
         None
     }
 }
 
-/// A state machine without a state, for whoever wants the log alone.
+/// A state machine with no state, for applications that need only the log.
 pub struct Stateless;
 
 impl StateMachine for Stateless {
@@ -104,10 +106,10 @@ impl StateMachine for Stateless {
     }
 }
 
-/// Where a proposer waits.
+/// The callback of a proposal.
 pub(crate) type Reply = Answer<Applied>;
 
-/// A proposal in the log.
+/// A proposal that is in the log and is waiting to be applied.
 pub(crate) struct Waiter {
     pub(crate) index: u64,
     pub(crate) term: u64,
@@ -115,25 +117,25 @@ pub(crate) struct Waiter {
     pub(crate) reply: Reply,
 }
 
-/// A state machine and the log position it stands for.
+/// A state machine and the position of the last entry applied to it.
 pub(crate) struct Replica {
     pub(crate) machine: Box<dyn StateMachine>,
     pub(crate) mark: Mark,
     pub(crate) conf: ConfState,
     /// A snapshot is being taken.
     pub(crate) snapshotting: bool,
-    /// Its file is not written yet.
+    /// The file of the snapshot in progress has not been written yet.
     pub(crate) writing: bool,
-    /// The index at which the next one is due.
+    /// The index at which the next snapshot is due.
     pub(crate) next_snapshot: u64,
     /// The files of the newest snapshot, oldest first.
     pub(crate) links: Vec<Link>,
-    /// The memory that a peer's snapshot takes until it is restored, if it is in one piece.
+    /// The memory reserved for a peer's snapshot until it is restored, if it is loaded whole.
     pub(crate) piece: Option<Reservation>,
 }
 
 impl Replica {
-    /// A machine at that position.
+    /// Creates a replica whose state machine is at the given log position.
     pub(crate) fn new(
         machine: Box<dyn StateMachine>,
         mark: Mark,
@@ -147,7 +149,8 @@ impl Replica {
         Replica { machine, mark, conf, snapshotting, writing, next_snapshot, links, piece }
     }
 
-    /// A snapshot has its file. It is none of ours if a peer's came meanwhile.
+    /// Records a newly written snapshot file: a full snapshot if `since` is 0, otherwise a delta.
+    /// Ignores the file if a peer's snapshot has superseded it.
     pub(crate) fn linked(&mut self, since: u64, link: Link) {
         let last = self.links.last().map_or(0, |link| link.index);
         if since == 0 && link.index >= last {
@@ -157,15 +160,15 @@ impl Replica {
         }
     }
 
-    /// A snapshot begins, unless one is under way.
+    /// Marks a snapshot as started. Returns false if one is already in progress.
     pub(crate) fn begin_snapshot(&mut self) -> bool {
         let begins = !self.snapshotting;
         (self.snapshotting, self.writing) = (true, self.writing || begins);
         begins
     }
 
-    /// A snapshot was not taken. The next attempt comes after a tenth of the interval: not at once,
-    /// for it may be as costly and as vain, and not a whole interval later, while the log grows.
+    /// Schedules a retry of a failed snapshot after a tenth of the snapshot interval. An immediate
+    /// retry may be just as costly and fail again, and waiting a full interval lets the log grow.
     pub(crate) fn try_again(&mut self, every: u64) {
         self.snapshotting = false;
         self.next_snapshot = self.next_snapshot.min(self.mark.index + (every / 10).max(1));
@@ -174,10 +177,10 @@ impl Replica {
 
 pub(crate) type SharedReplica = Arc<Mutex<Replica>>;
 
-/// What the apply task does.
+/// A job for the apply task.
 pub(crate) enum ApplyJob {
-    /// Applies committed entries that end at `mark`; `waiters` are those whose index is among them,
-    /// and `conf` is who belongs to the group from there on, if that changed.
+    /// Applies committed entries that end at `position`. `waiters` are the proposals with an index
+    /// in that range. `conf` is the new membership, if it changed.
     Entries {
         group: u32,
         entries: Vec<Entry>,
@@ -185,7 +188,7 @@ pub(crate) enum ApplyJob {
         conf: Option<ConfState>,
         waiters: Vec<Waiter>,
     },
-    /// Replaces the state by the snapshot file at `mark`.
+    /// Replaces the state with the snapshot file for `position`.
     Install { group: u32, mark: Mark },
 }
 
@@ -208,13 +211,13 @@ pub(crate) struct Applier {
     pub(crate) jobs: Mailbox<ApplyJob>,
     pub(crate) take: Mailbox<TakeJob>,
     pub(crate) inbox: Mailbox<Input>,
-    /// Whether a reader waits for the machine, in any group.
+    /// Whether a read in any group is waiting for the state machine.
     pub(crate) awaited: Arc<AtomicBool>,
-    /// Told of every snapshot that is written, if entries wait for that.
+    /// Notified after each snapshot is written. `None` if entries are applied during snapshots.
     pub(crate) written: Option<Arc<Notify>>,
 }
 
-/// When snapshots are due: at indices that leave `offset` when divided by `every`.
+/// Snapshots are due at indices where `index % every == offset`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rhythm {
     pub(crate) every: u64,
@@ -222,7 +225,7 @@ pub(crate) struct Rhythm {
 }
 
 impl Rhythm {
-    /// The first such index after `index`.
+    /// Returns the first index after `index` at which a snapshot is due.
     pub(crate) fn after(self, index: u64) -> u64 {
         assert!(self.offset < self.every);
         let next = index + 1;
@@ -231,7 +234,7 @@ impl Rhythm {
 }
 
 impl Applier {
-    /// Serves until the mailbox is closed, or something ends the node.
+    /// Runs jobs until the mailbox is closed or a fatal error occurs.
     pub(crate) async fn run(self) {
         let mut round = Vec::new();
         let mut reports = Vec::new();
@@ -265,13 +268,14 @@ impl Applier {
         }
     }
 
-    /// Raft needs to know how far the machine is only some time; a reader may be waiting for it.
+    /// Reports progress to the consensus loop. Raft does not need the applied index promptly, so
+    /// the loop is woken only for an error or a waiting read.
     fn report(&self, reports: &mut Vec<Input>) {
         let failed = reports.iter().any(|r| matches!(r, Input::Failed(_)));
         self.inbox.push_lazily(reports, || failed || self.awaited.load(Ordering::SeqCst));
     }
 
-    /// Waits while a snapshot of the group is written, as DotNext's applier does.
+    /// Waits while a snapshot of the group is being written, as DotNext's applier does.
     async fn idle(&self, group: u32, written: &Notify, reports: &mut Vec<Input>) {
         while self.replicas[&group].lock().writing {
             self.report(reports);
@@ -279,7 +283,8 @@ impl Applier {
         }
     }
 
-    /// Applies entries; a machine that settles does that before anybody is answered.
+    /// Applies entries. If `StateMachine::settles` is true, responds to the proposers only after
+    /// `settle` completes.
     async fn entries(
         &self,
         group: u32,
@@ -300,7 +305,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Whether this version knows all of the entries.
+    /// Fails if any entry is unknown to this version of the program.
     fn check(&self, group: u32, entries: &[Entry]) -> io::Result<()> {
         let replica = self.replicas[&group].lock();
         let knows = |entry: &&Entry| match entry.context.get(ENVELOPE..) {
@@ -314,8 +319,8 @@ impl Applier {
         }
     }
 
-    /// Applies entries at one blow. Says whether a snapshot is due and what is left to do; who must
-    /// wait for that is in `told`.
+    /// Applies entries under a single lock. Returns whether a snapshot is due, and the state
+    /// machine's remaining work. Responses that must wait for that work are added to `deferred`.
     fn apply(
         &self,
         group: u32,
@@ -337,14 +342,14 @@ impl Applier {
                 Bytes::new()
             };
             while let Some(waiter) = waiters.next_if(|w| w.index <= entry.index) {
-                // The index alone tells a proposer nothing after a change of leaders: "Students'
-                // Guide to Raft", on clients.
+                // After a leader change, the index alone does not identify a proposal. See the
+                // section on clients in the "Students' Guide to Raft".
                 let own = waiter.term == entry.term || self.plants.answer_by_index_alone;
                 let outcome = match waiter.index == entry.index {
                     true if own => {
                         Ok(Applied { index: entry.index, term: entry.term, reply: reply.clone() })
                     }
-                    // What is applied at an index is all that ever will be.
+                    // A different entry was applied at this index, so the proposal never will be.
                     true => Err(ProposeError::Dropped),
                     false => Err(ProposeError::Stopped),
                 };
@@ -396,7 +401,8 @@ impl Applier {
     }
 }
 
-/// The memory of a snapshot that is restored in one piece; says so if there is none.
+/// Reserves memory for restoring a snapshot in one piece. Emits `RestoreFailed` if there is not
+/// enough.
 pub(crate) fn restoring(
     host: &Host,
     (group, index): (u32, u64),
@@ -417,7 +423,7 @@ mod tests {
     use test_machine::{TestMachine, at_once};
 
     #[test]
-    fn snapshots_are_due_at_the_hosts_own_phase() {
+    fn snapshots_are_due_at_the_hosts_offset() {
         let rhythm = Rhythm { every: 100, offset: 30 };
         assert_eq!([0, 29, 30, 129, 130].map(|i| rhythm.after(i)), [30, 30, 130, 130, 230]);
         let equal = Rhythm { every: 100, offset: 0 };
@@ -464,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_ends_the_node_before_anything_of_its_batch_is_applied() {
+    fn unknown_entry_stops_the_node_before_its_batch_is_applied() {
         let command = |context: &[u8]| (EntryType::EntryNormal, seal(context, 0));
         let change = (EntryType::EntryConfChange, Bytes::new());
         for (unknown, after) in [(command(b"later"), 1), (change, 1), (command(b"now"), 4)] {
@@ -502,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_wait_for_a_snapshot_that_is_written_if_they_are_to() {
+    fn apply_waits_for_snapshot_write_when_configured() {
         for waits in [false, true] {
             let mut replica =
                 Replica::new(Box::new(Nothing), Mark::START, ConfState::default(), 1000);

@@ -1,7 +1,7 @@
-//! From disk to a running node: recover the log, restore each group's snapshot, remove what no mark
-//! refers to, listen, and start the tasks on the threads that the configuration names. The state
-//! machine starts at its snapshot; Raft hands it the log behind that again once it knows it to be
-//! committed.
+//! Node startup: recovers the log, restores each group's snapshot, removes snapshot files that the
+//! log does not refer to, listens for peers, and spawns the tasks on the configured threads. The
+//! state machine starts from its snapshot. Raft replays the later entries once it knows that they
+//! are committed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -35,16 +35,17 @@ use crate::wal::recover::recover;
 use crate::wal::writer::{Acks, Cycle, Writer};
 use crate::{Raft, Shared};
 
-/// Frames are closed after this many bytes, or after one message.
+/// A frame is closed once it reaches this many bytes. It always holds at least one message.
 const FRAME_BYTES: u64 = 2_000_000;
-/// Uncommitted bytes beyond which a leader refuses proposals.
+/// A leader rejects proposals while more than this many bytes are uncommitted.
 const UNCOMMITTED_BYTES: u64 = 256_000_000;
 
 pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, why.into())
 }
 
-/// Recovers from the host's disk and starts. `machines` makes the empty state machine of a group.
+/// Recovers from the host's disk and starts the node. `machines` creates the empty state machine
+/// for a group.
 pub async fn start(
     host: &Host,
     config: &Config,
@@ -62,7 +63,7 @@ pub async fn start(
     Ok(Raft::new(shared))
 }
 
-/// The loop as it begins, and where its peers will reach it.
+/// Recovers from disk. Returns the driver, not yet running, and the listener for peer connections.
 pub(crate) async fn recovered(
     host: &Host,
     config: &Config,
@@ -71,7 +72,9 @@ pub(crate) async fn recovered(
     machines: impl Fn(u32) -> Box<dyn StateMachine>,
 ) -> io::Result<(Driver, Listener)> {
     config.validate().map_err(invalid)?;
-    let me = members.get(members.me).ok_or_else(|| invalid("this host is no member"))?;
+    let me = members
+        .get(members.me)
+        .ok_or_else(|| invalid("this host is not in the cluster's member list"))?;
     let groups: Vec<u32> = groups.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
     let fresh = first_voters(config, members)?;
     let disk = host.disk();
@@ -102,8 +105,8 @@ pub(crate) async fn recovered(
         snapshot_thread: host.thread(config.snapshot_thread.0),
         inbox: inbox.clone(),
         groups: raft_groups,
-        // What the log knows to be committed is applied at once: a change of members may decide who is
-        // to campaign, and nobody may be there to send anything.
+        // Process every group immediately so that committed entries are applied. A membership
+        // change may determine which node campaigns, and no message may arrive to wake the loop.
         dirty: (0..shared.groups.len()).collect(),
         is_dirty: vec![true; shared.groups.len()],
         peers: peers(host, config, plants, members, &inbox),
@@ -129,32 +132,37 @@ pub(crate) async fn recovered(
     Ok((driver, listener))
 }
 
-/// Refuses a log with a group that is not configured.
+/// Rejects a log that contains a group that is not configured.
 fn no_strangers<'a>(mut logs: impl Iterator<Item = &'a u32>, groups: &[u32]) -> io::Result<()> {
     match logs.find(|group| groups.binary_search(group).is_err()) {
         None => Ok(()),
         Some(group) => {
-            Err(invalid(format!("the log holds group {group}, which is not configured")))
+            Err(invalid(format!("the log contains group {group}, which is not configured")))
         }
     }
 }
 
-/// Whose log it is.
+/// Returns the cluster and member that this node's log belongs to.
 pub(crate) fn owner(config: &Config, members: &Members) -> io::Result<Owner> {
-    let me = members.get(members.me).ok_or_else(|| invalid("this host is no member"))?;
+    let me = members
+        .get(members.me)
+        .ok_or_else(|| invalid("this host is not in the cluster's member list"))?;
     Ok(Owner { cluster: cluster_hash(members, config.voters), member: me.id })
 }
 
-/// Who votes as long as the log says nothing else.
+/// Returns the initial voters, which apply until the log changes the membership.
 pub(crate) fn first_voters(config: &Config, members: &Members) -> io::Result<ConfState> {
     let all = members.all.len();
     let wanted = config.voters as usize;
     if wanted > all {
-        return Err(invalid(format!("voters {wanted} is more than there are hosts, {all}")));
+        return Err(invalid(format!(
+            "`voters` is {wanted}, which exceeds the number of hosts ({all})"
+        )));
     }
     let count = if wanted == 0 { all } else { wanted };
     if config.empty_votes == EmptyVotes::CaughtUp && count < 3 {
-        let why = "empty_votes = caught_up needs three voters: fewer have no majority without one of them";
+        let why = "empty_votes = caught_up needs at least three voters: with fewer, there is no \
+             majority while one of them catches up";
         return Err(invalid(why.to_string()));
     }
     let voters = members.all.iter().take(count).map(|m| m.id).collect();
@@ -170,7 +178,7 @@ fn rhythm(host: &Host, config: &Config) -> Rhythm {
     Rhythm { every, offset }
 }
 
-/// The receiving side, which listens for all other members.
+/// Creates the state for accepting connections from all other members.
 fn receiving(
     host: &Host,
     config: &Config,
@@ -251,7 +259,7 @@ fn run(host: &Host, config: &Config, mut driver: Driver, more: impl FnOnce(&mut 
     drop(raft_thread.spawn("raft_loop", driver.run()));
 }
 
-/// Ticks fall at a random phase, the same for all groups of the host.
+/// Creates the tick state with a random phase, shared by all groups on the host.
 fn ticks(host: &Host, config: &Config) -> Ticks {
     let tick_ns = host::unit::nanos(config.tick);
     let now = host.now();
@@ -291,14 +299,15 @@ async fn replicas(
     Ok(out)
 }
 
-/// Whether a snapshot may rest on others: it is to, or one on the disk does.
+/// Returns whether snapshots may depend on earlier ones: either incremental snapshots are
+/// configured, or there is one on disk.
 fn chained(config: &Config, replicas: &BTreeMap<u32, SharedReplica>) -> bool {
     let several = |replica: &SharedReplica| replica.lock().links.len() > 1;
     config.snapshot_kind == SnapshotKind::Incremental || replicas.values().any(several)
 }
 
-/// Removes snapshot files that no mark in the log refers to: unfinished ones, and finished ones
-/// that a crash overtook.
+/// Removes snapshot files that no snapshot record in the log refers to: incomplete files, and
+/// complete ones that were not recorded before a crash.
 async fn remove_orphans(host: &Host, replicas: &BTreeMap<u32, SharedReplica>) -> io::Result<()> {
     let names = |(group, replica): (&u32, &SharedReplica)| {
         let links = replica.lock().links.clone();
@@ -327,11 +336,13 @@ fn raft_groups(
     let mut groups = Vec::new();
     for (id, mut log) in logs {
         let snapshot_index = log.snapshot_mark().index;
-        // The library asks its user how far the state is; etcd kept that index beside its data only
-        // from 3.0 on, and applied entries a second time before (issue 3843 of CockroachDB is one
-        // more). Here the log begins a little before the snapshot.
+        // raft-rs relies on the application for the applied index. etcd stored that index with its
+        // data only from 3.0 on, and applied entries twice before that (CockroachDB issue 3843 is
+        // another example). Here the log starts slightly before the snapshot, so the injected bug
+        // reapplies entries.
         let applied = if plants.applied_forgotten { log.start().index } else { snapshot_index };
-        // What a log ends with may be on this disk alone, and be overwritten by the next leader.
+        // Injected bug: the tail of a log may exist only on this disk, and the next leader may
+        // overwrite it.
         if plants.log_end_taken_for_committed {
             log.commit_all();
         }
@@ -378,7 +389,8 @@ fn raft_groups(
     Ok(groups)
 }
 
-/// Append messages that a leader sends ahead. Planted: as many as there are.
+/// Returns the maximum number of in-flight append messages per follower. It is effectively
+/// unlimited with the injected bug `window_ignored`.
 fn inflight(config: &Config, plants: Plants) -> usize {
     match plants.window_ignored {
         true => 1 << 14,

@@ -1,23 +1,23 @@
-//! The chain hash: one number per log position that stands for the whole log up to there. Two hosts
-//! that hold an entry of the same (index, term) must hold the same number, so log matching is one
-//! comparison. It mixes terms, lengths and the crc32 values that entries carry anyway; bodies are
-//! not read again.
+//! The chain hash: a hash per log position that covers the whole log up to that position. Two hosts
+//! that have an entry with the same (index, term) must have the same hash, so checking Log Matching
+//! takes one comparison. The hash mixes terms, lengths and the CRC32 values that entries already
+//! carry, so bodies are not read again.
 //!
-//! An entry's context begins with the crc32 of its body (4 bytes, little endian): computed once
-//! where the entry is proposed, carried through Raft, network and WAL, and verified when a log is
-//! recovered.
+//! An entry's context starts with the CRC32 of its body (4 bytes, little endian). It is computed
+//! once when the entry is proposed, carried through Raft, the network and the WAL, and verified
+//! when the log is recovered.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use raft::eraftpb::Entry;
 
-/// Bytes of the envelope in front of the application's context.
+/// The length of the body CRC that precedes the application's context.
 pub(crate) const ENVELOPE: usize = 4;
 
 /// The hash of an empty log.
 pub const GENESIS: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// Mixes two numbers; a bijection of `b` for every `a`, with good avalanche (splitmix64's
-/// finisher).
+/// Mixes two numbers with splitmix64's finaliser. For any fixed `a` it is a bijection of `b`, with
+/// good avalanche.
 fn mix(a: u64, b: u64) -> u64 {
     let mut z = a.rotate_left(23) ^ b.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -25,19 +25,20 @@ fn mix(a: u64, b: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The hash after one more entry.
+/// Extends the chain hash `before` with one entry.
 pub fn chain(before: u64, term: u64, len: u64, body_crc: u32, context_crc: u32) -> u64 {
     let crcs = u64::from(body_crc) << 32 | u64::from(context_crc);
     mix(mix(mix(before, term), len), crcs)
 }
 
-/// The hash after `entry`, of which the body's crc is taken on trust.
+/// Extends the chain hash `before` with `entry`. The body's CRC is not verified.
 pub(crate) fn chain_entry(before: u64, entry: &Entry) -> u64 {
     let context_crc = crc32fast::hash(&entry.context);
     chain(before, entry.term, entry.data.len() as u64, body_crc(entry), context_crc)
 }
 
-/// The crc that the entry carries; an entry of Raft's own, without context, has an empty body.
+/// Returns the body CRC stored in the entry. Raft's internal entries have no context and an empty
+/// body, so theirs is 0.
 pub(crate) fn body_crc(entry: &Entry) -> u32 {
     match entry.context.get(..ENVELOPE) {
         Some(crc) => u32::from_le_bytes([crc[0], crc[1], crc[2], crc[3]]),
@@ -45,7 +46,7 @@ pub(crate) fn body_crc(entry: &Entry) -> u32 {
     }
 }
 
-/// The context under which an entry travels.
+/// Returns `context` prefixed with the body's CRC, as it is stored in an entry.
 pub(crate) fn seal(context: &[u8], body_crc: u32) -> Bytes {
     let mut sealed = BytesMut::with_capacity(ENVELOPE + context.len());
     sealed.put_u32_le(body_crc);
@@ -58,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_ingredient_changes_the_chain() {
+    fn every_input_changes_the_hash() {
         let base = chain(GENESIS, 1, 2, 3, 4);
         assert_eq!(base, chain(GENESIS, 1, 2, 3, 4));
         for other in [
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_context_names_its_body() {
+    fn prefixed_context_carries_the_body_crc() {
         let context = seal(b"ctx", crc32fast::hash(b"body"));
         let entry = Entry { context, ..Entry::default() };
         assert_eq!(body_crc(&entry), crc32fast::hash(b"body"));

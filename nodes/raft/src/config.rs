@@ -1,10 +1,11 @@
-//! What an operator can set about consensus. Timing words are Raft's (heartbeat, election timeout);
-//! sizes bound what is in flight; the `*_thread` words say which named thread does which work,
-//! because *that* decides whether a snapshot starves heartbeats. Relations between settings are
-//! checked in `validate`, ranges of single settings by the macro. Who runs several drivers in a node gives
-//! their threads names of its own.
+//! The operator's Raft settings. Timing settings use Raft's terms (heartbeat, election timeout),
+//! and sizes bound the data in flight. The `*_thread` settings assign work to named threads, which
+//! determines whether a snapshot can starve heartbeats. `validate` checks constraints between
+//! settings, and the macro checks the range of each one. An application that runs several drivers
+//! in one node gives their threads its own names.
 //!
-//! Left out: priorities. Who belongs to a group later is said to its leader (`members`), not here.
+//! Not supported: election priorities. Membership changes are requests to the leader (see
+//! `members`), not settings.
 
 use std::time::Duration;
 
@@ -12,143 +13,154 @@ use host::settings::{Field, Settings, Word};
 use host::unit::{Ratio, Size, Span, nanos};
 
 host::settings! {
-    /// When a candidate asks for votes.
+    /// When a candidate sends its vote requests.
     pub enum VoteRequest { Durable = "durable", AtOnce = "at_once" }
 
-    /// When a member votes that has booted with an empty disk.
+    /// When a member that started with an empty disk may vote.
     pub enum EmptyVotes { AtOnce = "at_once", CaughtUp = "caught_up" }
 
-    /// When a follower answers heartbeats.
+    /// When a follower responds to heartbeats.
     pub enum HeartbeatAnswer { InOrder = "in_order", AtOnce = "at_once" }
 
     /// What restarts an election timer.
     pub enum TimerRestarts { NewTerm = "new_term", VoteGranted = "vote_granted" }
 
-    /// How a leader makes sure that it leads.
+    /// How a leader confirms its leadership before serving a read.
     pub enum Reads { Index = "index", Lease = "lease" }
 
-    /// What becomes of ticks while a thread is held.
+    /// How to handle ticks that were missed while the thread was blocked.
     pub enum MissedTicks { Deliver = "deliver", Drop = "drop" }
 
     /// When a follower learns that an entry is committed.
     pub enum CommitNotice { AtOnce = "at_once", WithNext = "with_next" }
 
-    /// How peers talk.
+    /// How peers exchange messages.
     pub enum Transport { Stream = "stream", Request = "request" }
 
-    /// What a flush syncs.
+    /// Which WAL segments a flush fsyncs.
     pub enum WalSync { Segment = "segment", Kept = "kept" }
 
     /// When nodes take snapshots.
     pub enum SnapshotPhase { Own = "own", Equal = "equal" }
 
-    /// What a snapshot holds.
+    /// Whether a snapshot contains the full state or only changes.
     pub enum SnapshotKind { Full = "full", Incremental = "incremental" }
 
-    /// How a snapshot lies in memory on its way.
+    /// How a snapshot is buffered in memory while it is written or restored.
     pub enum SnapshotForm { Streamed = "streamed", Whole = "whole" }
 
-    /// How a node elects, replicates, writes its log and takes snapshots.
+    /// Settings for elections, replication, the write-ahead log and snapshots.
     pub struct Config {
-        /// How many of the known hosts vote at first, in the order of their ids; 0 is all of them. The
-        /// others belong to no group until somebody adds them. All hosts need the same.
+        /// The number of hosts that are voters initially, in order of id; 0 means all. The other
+        /// hosts belong to no group until they are added. Must be the same on all hosts.
         voters: u64 = "0", "0..64";
-        /// Time between two heartbeats of a leader; 0 is half the lower election timeout.
+        /// The interval between a leader's heartbeats; 0 means half the minimum election timeout.
         heartbeat: Duration = "75ms", "0ns..1h";
-        /// How long a follower hears no leader before it campaigns; drawn anew from this range each
-        /// time.
+        /// How long a follower waits without a message from a leader before it campaigns. Each
+        /// timeout is sampled from this range.
         election_timeout: Span = "150ms..300ms", "2ms..2h";
-        /// Raft's unit of time: all timeouts are rounded down to it.
+        /// Raft's unit of time. All timeouts are rounded down to a multiple of it.
         tick: Duration = "1ms", "100us..10s";
-        /// Ask whether an election could be won before starting a new term.
+        /// Use pre-vote: check that an election can be won before starting a new term.
         pre_vote: bool = "on";
-        /// A candidate asks for votes when its own is durable, or at once; elected it is not before
-        /// that either way.
+        /// Whether a candidate requests votes once its own vote is durable (`durable`) or
+        /// immediately (`at_once`). In both cases it becomes leader only after its own vote is
+        /// durable.
         vote_request: VoteRequest = "durable";
-        /// A member that boots with an empty disk votes at once, or neither votes for somebody with a log nor
-        /// campaigns with one until a leader has brought it up to date.
+        /// Whether a member that starts with an empty disk votes immediately (`at_once`). With
+        /// `caught_up`, until a leader has brought it up to date, it does not vote for a candidate
+        /// with a non-empty log and does not campaign with a partial log.
         empty_votes: EmptyVotes = "at_once";
-        /// A follower answers heartbeats when its disk has what came before, so that who cannot write is soon
-        /// nobody's follower, or at once, as soon as the term is durable.
+        /// When a follower responds to heartbeats. With `in_order` it waits for earlier writes to
+        /// reach its disk, so a node that cannot write soon stops counting as a follower. With
+        /// `at_once` it waits only for the term to be durable.
         heartbeat_answer: HeartbeatAnswer = "in_order";
-        /// What restarts a node's election timer beside a leader, a vote that it grants and a campaign
-        /// of its own: each new term and a lost election, as the library has it, or nothing, as the
-        /// Raft paper has it.
+        /// A message from the leader, granting a vote and starting a campaign always restart the
+        /// election timer. With `new_term`, so do any new term and a lost election, as in raft-rs.
+        /// With `vote_granted`, nothing else does, as in the Raft paper.
         timer_restarts: TimerRestarts = "new_term";
-        /// A leader that hears no majority for the lower election timeout steps down.
+        /// A leader steps down if it has no contact with a majority for the minimum election
+        /// timeout.
         check_quorum: bool = "on";
-        /// How a leader makes sure that nobody else leads before it answers a read: it asks a
-        /// majority each time, or holds a lease that heartbeats extend.
+        /// How a leader confirms its leadership before serving a read: by contacting a majority
+        /// each time (`index`), or by holding a lease that heartbeats extend (`lease`).
         reads: Reads = "index";
-        /// The most by which the clocks of two hosts run apart; a lease is that much shorter.
+        /// The maximum clock drift between any two hosts. Leases are shortened by this fraction.
         lease_drift: Ratio = "1%", "0%..50%";
-        /// After its thread was held a node learns of all ticks that fell due meanwhile, of 20 upper
-        /// election timeouts at most, or of one.
+        /// How many missed ticks a node processes after its thread was blocked: all of them, up to
+        /// 20 maximum election timeouts (`deliver`), or one (`drop`).
         missed_ticks: MissedTicks = "deliver";
-        /// A leader tells followers at once that an entry is committed, in a message of its own, or
-        /// with the next entries or heartbeat.
+        /// Whether a leader sends a new commit index to followers immediately in a separate message
+        /// (`at_once`), or with the next append or heartbeat (`with_next`).
         commit_notice: CommitNotice = "at_once";
-        /// Peers exchange one-way streams of frames, or one acknowledged request at a time.
+        /// Whether peers exchange one-way streams of messages (`stream`), or one acknowledged
+        /// request at a time (`request`).
         transport: Transport = "stream";
-        /// How long a request of `transport = "request"` waits for its answer before the connection
-        /// is given up; 0 is half the upper election timeout.
+        /// With `transport = "request"`, how long to wait for a response before closing the
+        /// connection; 0 means half the maximum election timeout.
         rpc_timeout: Duration = "0ns", "0ns..1h";
-        /// A leader that hears nothing of entries that it sent for so long sends them again; 0: it waits
-        /// for as long as the connection holds.
+        /// A leader resends entries that are not acknowledged within this time; 0 means that it
+        /// waits as long as the connection is up.
         append_timeout: Duration = "0ns", "0ns..1h";
-        /// How long a leader leads on while its disk writes nothing and a majority commits without it;
-        /// then it lets another lead. 0 is the upper election timeout and a `flush_interval`.
+        /// A leader gives up leadership if its disk makes no progress for this long while a
+        /// majority commits without it; 0 means the maximum election timeout plus `flush_interval`.
         disk_patience: Duration = "0ns", "0ns..1h";
-        /// The largest request that a peer may send, or frame of a stream; the connection of one that
-        /// sends a larger one is closed, and it is told nothing. 0 takes any.
+        /// The maximum size of a request or stream frame from a peer. A larger one closes the
+        /// connection without a response; 0 means no limit.
         body_limit: Size = "0B", "0B..1TB";
-        /// How long to wait for a connection to a peer.
+        /// The timeout for connecting to a peer.
         dial_timeout: Duration = "200ms", "1ms..1min";
-        /// A connection to a peer that has confirmed nothing for so long of what it was sent is
-        /// given up, and the peer dialled anew; 0 is twice the upper election timeout, and a second
-        /// at least.
+        /// A connection to a peer is closed and reopened if the peer acknowledges none of the sent
+        /// data for this long; 0 means twice the maximum election timeout, but at least one second.
         link_timeout: Duration = "0ns", "0ns..1h";
-        /// Proposals and reads that may wait at a leader, including those whose clients have given up.
-        /// Together they may hold 32 KiB for each of this number (64 MiB by default), plus one proposal of
-        /// any size. Further requests are refused.
+        /// The maximum number of proposals and reads pending at a leader, including those whose
+        /// clients have given up. Their total size is limited to 32 KiB times this number (64 MiB
+        /// by default), plus one proposal of any size. Further requests are rejected.
         max_waiters: u64 = "2048", "1..1000000000";
-        /// Unacknowledged log bytes that a leader sends ahead to one follower.
+        /// The maximum unacknowledged log bytes in flight from a leader to one follower.
         max_inflight: Size = "4MB", "1KB..1GB";
-        /// Log bytes in one append message; a single larger entry still goes.
+        /// The maximum log bytes in one append message. A single larger entry is still sent.
         max_append: Size = "1MB", "1KB..64MB";
         /// Size at which a new log segment file begins.
         wal_segment: Size = "8MiB", "4KiB..1TiB";
-        /// Entries are synced at multiples of this time since boot; 0 syncs as soon as something waits
-        /// for it. Votes, terms and marks of snapshots do not wait for the cycle.
+        /// Entries are fsynced at multiples of this interval since boot; 0 means as soon as
+        /// anything is waiting for an fsync. Votes, terms and snapshot records are fsynced without
+        /// waiting for the interval.
         flush_interval: Duration = "0ns", "0ns..1h";
-        /// Batches of the log that wait for the disk share a sync; off: each has its own.
+        /// Log batches that are waiting for the disk share one fsync. If off, each batch has its
+        /// own.
         group_commit: bool = "on";
-        /// An entry counts as held, by its leader and by whoever acknowledges it, when it is synced, or
-        /// as soon as it is written: a power loss may then take what a majority said it had.
+        /// The leader and followers count an entry as stored only after it is fsynced. If off, it
+        /// counts as soon as it is written, so a power loss can lose entries that a majority
+        /// acknowledged.
         ack_waits_flush: bool = "on";
-        /// A flush syncs the segment that it wrote, or every segment that the log still keeps, as
-        /// stores do that keep all of them mapped.
+        /// Whether a flush fsyncs only the segment that it wrote (`segment`), or every retained
+        /// segment (`kept`), as do stores that keep all segments memory-mapped.
         wal_sync: WalSync = "segment";
-        /// Entries applied between two snapshots.
+        /// The number of entries applied between two snapshots.
         snapshot_every: u64 = "10000", "1..1000000000";
-        /// Each node snapshots at its own phase, or all of them at equal log positions.
+        /// Whether each node takes snapshots at its own random offset (`own`), or all nodes at the
+        /// same log indices (`equal`).
         snapshot_phase: SnapshotPhase = "own";
-        /// A snapshot holds the whole state, or what changed since the one before it; whole it is then
-        /// only when the changes have come to more than the last whole one.
+        /// Whether a snapshot contains the full state (`full`) or the changes since the previous
+        /// snapshot (`incremental`). With `incremental`, a full snapshot is taken only when the
+        /// accumulated changes are larger than the last full one.
         snapshot_kind: SnapshotKind = "full";
-        /// A snapshot is written from a small buffer, or serialised into one object, in a buffer that
-        /// doubles as it fills, before it is written.
+        /// Whether a snapshot is written through a small buffer (`streamed`), or first serialised
+        /// into a single buffer that doubles as it fills (`whole`).
         snapshot_form: SnapshotForm = "streamed";
-        /// A snapshot is read through a small buffer, or into one object before it is restored.
+        /// Whether a snapshot is restored through a small buffer (`streamed`), or first read into a
+        /// single buffer (`whole`).
         restore_form: SnapshotForm = "streamed";
-        /// Entries are applied while a snapshot is written, or wait until it is.
+        /// Keep applying entries while a snapshot is being written. If off, they wait until it is
+        /// written.
         apply_during_snapshot: bool = "on";
-        /// Whether all garbage is collected once a snapshot is written.
+        /// Run a full garbage collection after each snapshot is written.
         collect_after_snapshot: bool = "off";
-        /// Entries kept in memory behind a snapshot, so that a slow follower needs no snapshot
-        /// itself.
+        /// The number of entries before a snapshot that stay in memory, so that a slow follower can
+        /// catch up without a snapshot.
         keep_entries: u64 = "500", "0..1000000000";
-        /// How long a snapshot transfer may stand still before it is given up.
+        /// A snapshot transfer is aborted if it makes no progress for this long.
         snapshot_stall: Duration = "10s", "10ms..1h";
         /// The thread that runs the consensus loop and the connections to peers.
         raft_thread: Word = "raft", "raft|wal|apply|snapshot";
@@ -156,31 +168,31 @@ host::settings! {
         wal_thread: Word = "wal", "raft|wal|apply|snapshot";
         /// The thread that applies committed entries to the state machine.
         apply_thread: Word = "apply", "raft|wal|apply|snapshot";
-        /// The thread that serialises snapshots, and is held for as long as that takes.
+        /// The thread that serialises snapshots. It is blocked during serialisation.
         snapshot_thread: Word = "snapshot", "raft|wal|apply|snapshot";
     }
 }
 
-/// What a node has to set beside its consensus.
+/// An application's own settings, in addition to the Raft settings.
 pub trait Own: Settings {
-    /// Checks what no single range can say.
+    /// Checks constraints that the range of a single setting cannot express.
     fn validate(&self) -> Result<(), String> {
         Ok(())
     }
 }
 
-/// All settings of a node around this driver, as one flat list of keys: an operator thinks of one node, not
-/// of its layers.
+/// All settings of a node built on this driver. They form one flat list of keys, because operators
+/// configure a node and not its layers.
 #[derive(Clone, Debug, Default)]
 pub struct NodeConfig<T> {
-    /// Those of consensus.
+    /// The Raft settings.
     pub raft: Config,
-    /// The node's own.
+    /// The application's own settings.
     pub own: T,
 }
 
 impl<T: Own> NodeConfig<T> {
-    /// Checks what no single range can say.
+    /// Checks constraints that the range of a single setting cannot express.
     pub fn validate(&self) -> Result<(), String> {
         self.raft.validate()?;
         self.own.validate()
@@ -205,7 +217,7 @@ impl<T: Own> Settings for NodeConfig<T> {
 }
 
 impl Config {
-    /// Checks what no single range can say.
+    /// Checks constraints that the range of a single setting cannot express.
     pub fn validate(&self) -> Result<(), String> {
         let span = self.election_timeout;
         let heartbeat = self.heartbeat();
@@ -214,14 +226,14 @@ impl Config {
         }
         if self.ticks(heartbeat) >= self.ticks(span.min) {
             return Err(format!(
-                "heartbeat {heartbeat:?} must be at least a tick shorter than the lower election \
-                 timeout {:?}",
+                "heartbeat {heartbeat:?} must be at least one tick shorter than the minimum \
+                 election timeout {:?}",
                 span.min
             ));
         }
         if self.max_append > self.max_inflight {
             return Err(format!(
-                "max_append {} is more than max_inflight {}",
+                "max_append {} must not exceed max_inflight {}",
                 host::unit::show_size(self.max_append),
                 host::unit::show_size(self.max_inflight)
             ));
@@ -229,25 +241,25 @@ impl Config {
         Ok(())
     }
 
-    /// A duration in ticks, at least one.
+    /// Converts a duration to ticks, returning at least 1.
     pub(crate) fn ticks(&self, d: Duration) -> u64 {
         (nanos(d) / nanos(self.tick)).max(1)
     }
 
-    /// The election timeouts in ticks: least, and one more than the greatest.
+    /// Returns the election timeout range in ticks, as (inclusive minimum, exclusive maximum).
     pub(crate) fn election_ticks(&self) -> (u64, u64) {
         let min = self.ticks(self.election_timeout.min);
         let max = self.ticks(self.election_timeout.max);
         (min, max.max(min) + 1)
     }
 
-    /// The time between two heartbeats with its default resolved.
+    /// Returns the heartbeat interval, with 0 resolved to the default.
     pub(crate) fn heartbeat(&self) -> Duration {
         if self.heartbeat.is_zero() { self.election_timeout.min / 2 } else { self.heartbeat }
     }
 
-    /// The link timeout with its default resolved. The least leaves room for two retransmissions, the first
-    /// of which Linux sends after 200 ms.
+    /// Returns the link timeout, with 0 resolved to the default. The one-second minimum allows for
+    /// two TCP retransmissions, the first of which Linux sends after 200 ms.
     pub(crate) fn link_timeout(&self) -> Duration {
         match self.link_timeout {
             Duration::ZERO => (self.election_timeout.max * 2).max(Duration::from_secs(1)),
@@ -255,7 +267,8 @@ impl Config {
         }
     }
 
-    /// How long a disk may write nothing, with its default resolved.
+    /// Returns how long the disk may make no progress (`disk_patience`), with 0 resolved to the
+    /// default.
     pub(crate) fn disk_patience(&self) -> Duration {
         match self.disk_patience.is_zero() {
             true => self.election_timeout.max + self.flush_interval,
@@ -263,7 +276,7 @@ impl Config {
         }
     }
 
-    /// The request timeout with its default resolved.
+    /// Returns the request timeout, with 0 resolved to the default.
     pub(crate) fn rpc_timeout(&self) -> Duration {
         if self.rpc_timeout.is_zero() { self.election_timeout.max / 2 } else { self.rpc_timeout }
     }
@@ -274,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_are_valid_and_nonsense_is_named() {
+    fn defaults_are_valid_and_errors_name_the_setting() {
         Config::default().validate().unwrap();
         let mut config = Config::default();
         config.set("heartbeat", "150ms").unwrap();

@@ -1,11 +1,11 @@
-//! The consensus loop. It sleeps until something arrives or the first tick that can matter is due;
-//! then it catches up with time, takes everything that waits, and carries out what Raft wants in
-//! this order: messages that need no disk leave, entries and hard state go to the WAL, committed
-//! entries go to the state machine. What needs the disk leaves when the WAL reports it durable. One
-//! turn makes at most one frame per peer, one push to the WAL and one to the apply task, however
-//! many groups took part.
+//! The consensus loop. It sleeps until an input arrives or the next relevant tick is due. It then
+//! delivers the due ticks (see `ticks`), handles all queued inputs, and processes Raft's output in
+//! this order: it sends messages that do not depend on the disk, passes entries and hard state to
+//! the WAL, and passes committed entries to the state machine. Messages that depend on the disk are
+//! sent once the WAL reports the data durable.
 //!
-//! Time is looked at before inputs are (`ticks`).
+//! One iteration produces at most one frame per peer, one push to the WAL and one push to the apply
+//! task, regardless of the number of groups.
 
 mod stop;
 #[cfg(test)]
@@ -40,10 +40,10 @@ use crate::wal::layout::{Job, Layout};
 use crate::{ProposeError, Shared};
 pub(crate) use ticks::Ticks;
 
-/// Bytes by which a queue to a peer grows before that is stated again.
+/// `QueueGrew` is emitted again after a peer's send queue has grown by this many bytes.
 const QUEUE_STEP: u64 = 256_000;
 
-/// What can happen to the loop.
+/// An input to the consensus loop.
 pub(crate) enum Input {
     Message(Envelope),
     Propose {
@@ -66,9 +66,10 @@ pub(crate) enum Input {
         target: Target,
         reply: ChangeReply,
     },
-    /// All batches up to this one are durable.
+    /// All WAL batches up to this sequence number are durable.
     Persisted(u64),
-    /// All batches up to this one are written and, without `ack_waits_flush`, count as held.
+    /// All WAL batches up to this sequence number are written. Without `ack_waits_flush`, they
+    /// count as stored.
     Written(u64),
     Applied {
         group: u32,
@@ -86,20 +87,20 @@ pub(crate) enum Input {
     },
     Unreachable(u64),
     Failed(io::Error),
-    /// The log has waited long for room on the disk.
+    /// The WAL has been waiting for free disk space for a long time.
     NoRoom,
     Stop,
 }
 
-/// What completes when a WAL batch does.
+/// The work to finish when a WAL batch completes.
 pub(crate) enum Completes {
-    /// A Ready: its messages may leave.
+    /// A Ready, whose messages can then be sent.
     Ready { number: u64, messages: Vec<Message>, ack: Option<Ack>, installed: Option<Mark> },
-    /// The mark of an own snapshot.
+    /// The WAL record of a snapshot that this node took.
     Mark(Taken),
 }
 
-/// The greatest promise among a Ready's messages.
+/// The append acknowledgement with the highest index among a Ready's messages.
 #[derive(Clone, Copy)]
 pub(crate) struct Ack {
     pub(crate) term: u64,
@@ -115,17 +116,17 @@ pub(crate) struct Outstanding {
     pub(crate) completes: Completes,
 }
 
-/// The sending side towards one peer, and what this turn has for it.
+/// The outgoing link to one peer, and the messages for it from this iteration.
 pub(crate) struct Peer {
     pub(crate) id: u64,
     pub(crate) link: Link,
     pub(crate) config: LinkConfig,
     pub(crate) outbox: Vec<Envelope>,
-    /// The largest queue that was stated.
+    /// The largest queue size reported in a `QueueGrew` event.
     pub(crate) stated: u64,
 }
 
-/// The loop's state.
+/// The state of the consensus loop.
 pub(crate) struct Driver {
     pub(crate) host: Host,
     pub(crate) config: Config,
@@ -134,35 +135,35 @@ pub(crate) struct Driver {
     pub(crate) snapshot_thread: Thread,
     pub(crate) inbox: Mailbox<Input>,
     pub(crate) groups: Vec<Group>,
-    /// Groups that may have something for us, without repetition.
+    /// Indices of the groups that may have work to process, without duplicates.
     pub(crate) dirty: Vec<usize>,
     pub(crate) is_dirty: Vec<bool>,
     pub(crate) peers: Vec<Peer>,
-    /// Ids of all hosts, this one included.
+    /// The ids of all hosts, including this one.
     pub(crate) known: Vec<u64>,
     pub(crate) layout: Layout,
     pub(crate) outstanding: VecDeque<Outstanding>,
     pub(crate) wal: Mailbox<Job>,
     pub(crate) apply: Mailbox<ApplyJob>,
     pub(crate) apply_jobs: Vec<ApplyJob>,
-    /// Tells the apply task that a reader waits for it.
+    /// Signals to the apply task that a read is waiting for it.
     pub(crate) awaited: Arc<AtomicBool>,
     pub(crate) take: Mailbox<TakeJob>,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
-    /// A snapshot may rest on others.
+    /// Whether snapshots may depend on earlier ones (incremental snapshots).
     pub(crate) chained: bool,
     pub(crate) ticks: Ticks,
-    /// The clock as this turn read it, after it had taken its inputs.
+    /// The time of this iteration, read after its inputs were dequeued.
     pub(crate) now: Mono,
-    /// A graceful stop is under way, and goes on without waiting from then on.
+    /// Set during a graceful shutdown: the deadline after which the loop stops draining.
     pub(crate) stop_by: Option<Mono>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) accept: Arc<Accept>,
-    /// The WAL's task, awaited at the end.
+    /// The WAL writer task, joined when the loop exits.
     pub(crate) writer: Option<Task>,
-    /// The apply task, awaited at a graceful end.
+    /// The apply task, joined on a graceful shutdown.
     pub(crate) applier: Option<Task>,
-    /// Tasks that end with the loop.
+    /// Tasks that are cancelled when the loop exits.
     pub(crate) tasks: Vec<Task>,
 }
 
@@ -190,9 +191,10 @@ impl Driver {
         self.end(outcome).await;
     }
 
-    /// Goes through time and inputs, and does what they come to. Yields the error that ends the node.
+    /// Runs one iteration: delivers ticks, handles inputs and processes the results. Returns the
+    /// fatal error, if any.
     fn wake(&mut self, inputs: &mut Vec<Input>) -> Option<io::Error> {
-        // Nothing that is decided in this turn rests on a later moment than this one.
+        // Every decision in this iteration uses this timestamp, never a later one.
         self.now = self.host.now();
         self.catch_up(self.now);
         let failed = self.inputs(self.now, inputs);
@@ -201,7 +203,7 @@ impl Driver {
         failed
     }
 
-    /// Lets others lead what this node's disk holds up.
+    /// Gives up leadership of the groups that this node's stalled disk is blocking.
     fn watch_disk(&mut self) {
         for at in 0..self.groups.len() {
             if self.groups[at].watch_disk(&self.host, self.now) {
@@ -220,7 +222,7 @@ impl Driver {
         self.groups.binary_search_by_key(&group, |g| g.id).ok()
     }
 
-    /// Takes note of what arrived. Yields the error that ends the node.
+    /// Handles the queued inputs. Returns the fatal error, if any.
     fn inputs(&mut self, now: Mono, inputs: &mut Vec<Input>) -> Option<io::Error> {
         let mut failed = None;
         for input in inputs.drain(..) {
@@ -270,7 +272,7 @@ impl Driver {
                 }
                 Input::Unreachable(peer) => self.unreachable(peer),
                 Input::Failed(error) => failed = Some(error),
-                // Nothing that waits here can be applied here for as long as that lasts.
+                // Pending requests cannot be applied on this node while the disk is full.
                 Input::NoRoom => self.groups.iter_mut().for_each(Group::lets_go),
                 Input::Stop => self.begin_stop(now),
             }
@@ -307,15 +309,16 @@ impl Driver {
         let Some(at) = self.at(group) else { return };
         self.host.emit(RaftEvent::SnapshotSent { group, to, index, ok });
         let status = if ok { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
-        // The library leaves a follower alone until it hears of its snapshot; etcd's documentation
-        // of `ReportSnapshot` warns of users who forget to say so.
+        // raft-rs pauses replication to a follower until the snapshot's status is reported. etcd's
+        // documentation of `ReportSnapshot` warns against forgetting this call.
         if !self.plants.snapshot_never_reported {
             self.groups[at].raw.report_snapshot(to, status);
         }
         self.touch(at);
     }
 
-    /// Carries out what this turn's inputs came to, then hands it over: frames, WAL, state machine.
+    /// Processes all dirty groups, then passes the output to the transport, the WAL and the apply
+    /// task.
     fn turn(&mut self) {
         while let Some(at) = self.dirty.pop() {
             self.is_dirty[at] = false;
@@ -340,17 +343,18 @@ impl Driver {
                 self.unreachable(id);
             }
         }
-        // `unreachable` makes no work of its own: it only lowers what Raft sends ahead.
+        // `report_unreachable` creates no new work. It only reduces how much Raft sends ahead.
         self.dirty.drain(..).for_each(|at| self.is_dirty[at] = false);
         self.wal.push_all(&mut self.layout.jobs);
-        // Said before the inbox is looked at again, so no report is missed.
+        // Store the flag before the inbox is polled again, so that no report from the apply task is
+        // missed.
         let awaited = self.groups.iter().any(Group::has_readers);
         self.awaited.store(awaited, Ordering::SeqCst);
         self.apply.push_all(&mut self.apply_jobs);
         self.plan_wake();
     }
 
-    /// Hands a message to the transport at the end of the turn.
+    /// Queues a message, which goes to the transport at the end of this iteration.
     pub(crate) fn post(&mut self, at: usize, message: Message) {
         for more in self.groups[at].asks_learners(&message) {
             self.send(at, more);

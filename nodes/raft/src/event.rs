@@ -1,29 +1,29 @@
-//! What a Raft node says it did. The checks of safety are written against these facts, so each is
-//! emitted at the moment its name promises: `VoteGranted` and `AppendAcked` when the message is
-//! handed to the transport, `Candidate` when the term begins, `Committed` when the node learns of
-//! it. Events carry ranges and hashes, never entries.
+//! The events that a Raft node emits. The safety checks rely on them, so each is emitted at a
+//! precise moment: `VoteGranted` and `AppendAcked` when the message is passed to the transport,
+//! `Candidate` when the term starts, and `Committed` when the node learns of the commit. Events
+//! carry index ranges and hashes, never entries.
 
 use std::any::Any;
 
 use host::unit::millis;
 use host::{Event, Role};
 
-/// Name of a log segment's file.
+/// Returns the path of a WAL segment file.
 pub fn wal_file(segment: u64) -> String {
     format!("wal/{segment:08}")
 }
 
-/// The members that a set of bits stands for.
+/// Formats a bitset of member ids as a list of host names.
 fn names(bits: u64) -> String {
     let ids = (1..=64_u64).filter(|id| bits >> (id - 1) & 1 == 1);
     ids.map(|id| format!("n{id}")).collect::<Vec<_>>().join(" ")
 }
 
-/// Who belongs to a group, in its words.
+/// Formats a group's membership for the timeline.
 fn members(voters: u64, outgoing: u64, learners: u64) -> String {
     let mut text = names(voters);
     if outgoing > 0 {
-        text += &format!(", jointly with {}", names(outgoing));
+        text += &format!(", joint with {}", names(outgoing));
     }
     if learners > 0 {
         text += &format!("; learners {}", names(learners));
@@ -31,34 +31,34 @@ fn members(voters: u64, outgoing: u64, learners: u64) -> String {
     text
 }
 
-/// What a follower does.
+/// Formats a follower's role, with its leader if known.
 fn follows(leader: u64) -> String {
     if leader == 0 { "follower".into() } else { format!("follows n{leader}") }
 }
 
-/// What a snapshot that failed lacked.
+/// Returns the suffix that explains why a snapshot failed.
 fn for_want(why: u64) -> &'static str {
     match why {
-        1 => " for want of memory",
-        2 => " for want of room",
+        1 => " (out of memory)",
+        2 => " (disk full)",
         _ => "",
     }
 }
 
-/// Adds to each event the group that it is about.
+/// Defines `RaftEvent`, adding a `group` field to each event.
 macro_rules! events {
     ($(
         $(#[doc = $doc:literal])* $name:ident = $word:literal { $($fields:tt)* }
             => $weight:expr, $text:literal $(, $said:expr)* ;
     )*) => {
         host::events! {
-            /// A fact about one Raft group of one node.
+            /// An event in one Raft group on one node.
             pub enum RaftEvent: "raft" {
                 $( $(#[doc = $doc])* $name = $word {
-                    /// The group.
+                    /// The group id.
                     group: u32,
                     $($fields)*
-                // A node with many groups has its first for itself; the others are its users' data.
+                // With several groups, the first is the node's own and the others hold user data.
                 } => if *group > 1 { Fine } else { $weight }, $text $(, $said)* ; )*
             }
             impl {
@@ -80,12 +80,12 @@ macro_rules! events {
         }
 
         impl RaftEvent {
-            /// The group it is about; 0 for facts about the log file, which groups share.
+            /// Returns the event's group id, or 0 for events about the WAL, which all groups share.
             pub fn group(&self) -> u32 {
                 match self { $( RaftEvent::$name { group, .. } => *group, )* }
             }
 
-            /// The event as checks receive it.
+            /// Downcasts a generic event, as passed to checks, to a `RaftEvent`.
             pub fn of(event: &dyn Event) -> Option<&RaftEvent> {
                 (event as &dyn Any).downcast_ref()
             }
@@ -94,39 +94,39 @@ macro_rules! events {
 }
 
 events! {
-    /// The node has read its disk.
+    /// The node recovered its state from disk.
     Recovered = "recovered" {
-        /// The term it remembers.
+        /// The recovered term.
         term: u64,
-        /// Whom it voted for in that term; 0 nobody.
+        /// The candidate that it voted for in that term, or 0.
         vote: u64,
-        /// What it knew to be committed.
+        /// The recovered commit index.
         commit: u64,
-        /// First log index on disk; one more than `last` if there is none.
+        /// The first log index on disk, or `last + 1` if the log is empty.
         first: u64,
         /// Last log index.
         last: u64,
         /// Term of the last entry.
         last_term: u64,
-        /// Index of the snapshot the state machine was restored from; 0 none.
+        /// The index of the snapshot that the state machine was restored from, or 0.
         snapshot_index: u64,
-    } => Story, "recovered, term {term}, log to {last}, snapshot {snapshot_index}";
-    /// A follower heard no leader for too long and campaigns.
+    } => Story, "recovered, term {term}, last index {last}, snapshot {snapshot_index}";
+    /// A follower's election timeout expired, and it starts a campaign.
     ElectionTimeout = "election_timeout" {
         /// Time since the last valid message from a leader, or since boot.
         silent_ns: u64,
     } => Story, "no leader for {} ms", millis(*silent_ns);
-    /// The node asks whether it could win; no term begins.
+    /// The node started a pre-vote, which does not start a new term.
     PreCandidate = "pre_candidate" {
-        /// Its term.
+        /// The node's current term.
         term: u64,
     } => Story, "pre-candidate, term {term}";
-    /// The node stands for election; this begins the term.
+    /// The node became a candidate, which starts a new term.
     Candidate = "candidate" {
         /// The new term.
         term: u64,
     } => Story, "candidate, term {term}";
-    /// The node won.
+    /// The node won an election.
     Leader = "leader_elected" {
         /// The term it leads.
         term: u64,
@@ -136,23 +136,24 @@ events! {
         last_term: u64,
         /// Chain hash at that entry.
         chain: u64,
-    } => Story, "leader, term {term}, log to {last_index}";
-    /// The node follows.
+    } => Story, "leader, term {term}, last index {last_index}";
+    /// The node became a follower, or its term or leader changed.
     Follower = "follower" {
-        /// Its term.
+        /// The node's current term.
         term: u64,
-        /// Whom; 0 unknown.
+        /// The leader's id, or 0 if unknown.
         leader: u64,
     } => Story, "{}, term {term}{}", follows(*leader), if *leader == 0 { ", no leader" } else { "" };
-    /// A vote leaves; the own vote when the first request for votes leaves, for it counts from then
-    /// on.
+    /// The node sent a vote. A candidate's vote for itself is emitted when it sends its first vote
+    /// request, because the vote counts from then on.
     VoteGranted = "vote_granted" {
-        /// In this term.
+        /// The term of the vote.
         term: u64,
-        /// For whom.
+        /// The candidate that received the vote.
         to: u64,
-    } => Detail, "votes n{to}, term {term}";
-    /// Entries are in the log, though not yet durable; what lay at `first` and after is gone.
+    } => Detail, "votes for n{to}, term {term}";
+    /// Entries were appended to the log but are not durable yet. They replace any existing entries
+    /// from `first` on.
     Appended = "appended" {
         /// First new index.
         first: u64,
@@ -162,109 +163,110 @@ events! {
         term_last: u64,
         /// Chain hash at the last entry.
         chain_last: u64,
-    } => Fine, "appends {first} to {last}";
-    /// The end of the log conflicts with a leader's, whose entries are about to take its place.
+    } => Fine, "appends entries {first} to {last}";
+    /// The tail of the log conflicts with the leader's entries and is about to be overwritten.
     Replaced = "replaced" {
         /// The leader's term.
         term: u64,
-        /// The first index that goes.
+        /// The first index that is discarded.
         first: u64,
-        /// The last one.
+        /// The last index that is discarded.
         last: u64,
-        /// The term of the entry there.
+        /// The term of the entry at `last`.
         last_term: u64,
-    } => Detail, "gives up {first} to {last}";
-    /// A promise leaves: the log up to `index` is durable here.
+    } => Detail, "discards conflicting entries {first} to {last}";
+    /// The node sent an acknowledgement that its log is durable up to `index`.
     AppendAcked = "append_acked" {
-        /// In this term.
+        /// The term of the acknowledgement.
         term: u64,
-        /// Up to here.
+        /// The last acknowledged index.
         index: u64,
-        /// To this leader.
+        /// The leader that receives the acknowledgement.
         to: u64,
         /// The segment that holds the entry at `index` (see `wal_file`).
         wal_segment: u64,
-        /// The entry's end in that segment: so much of the file must be durable.
+        /// The entry's end offset in that segment. The file must be durable up to this offset.
         wal_end: u64,
-    } => Fine, "acknowledges {index} to n{to}";
-    /// The node learned that the log is committed up to here.
+    } => Fine, "acknowledges index {index} to n{to}";
+    /// The node learned that the log is committed up to `index`.
     Committed = "committed" {
-        /// Up to here.
+        /// The commit index.
         index: u64,
-        /// Term of the entry there.
+        /// The term of the entry at `index`.
         term: u64,
-        /// Chain hash there.
+        /// The chain hash at `index`.
         chain: u64,
-    } => Fine, "knows {index} committed";
-    /// An entry that changes the configuration is in the log, though not yet durable.
+    } => Fine, "commit index is {index}";
+    /// A configuration change was appended to the log but is not durable yet.
     ConfigAppended = "config_appended" {
-        /// Its index.
+        /// The entry's index.
         index: u64,
-        /// Its term.
+        /// The entry's term.
         term: u64,
-    } => Detail, "appends a change of members at {index}";
-    /// The node goes by this configuration from now on: it booted with it, a committed entry said
-    /// so, or a snapshot did. Sets of members are bits, n1 the lowest; ids above 64 are left out.
+    } => Detail, "appends a membership change at index {index}";
+    /// The node switched to this configuration, which came from startup, a committed entry or a
+    /// snapshot. Member sets are bitsets with n1 as the lowest bit. Ids above 64 are omitted.
     ConfigChanged = "config_changed" {
         /// The index of the entry or snapshot.
         index: u64,
-        /// The voters; in a joint configuration the new ones.
+        /// The voters. In a joint configuration, the new voters.
         voters: u64,
-        /// In a joint configuration the old voters, else none.
+        /// The old voters in a joint configuration, otherwise empty.
         outgoing: u64,
-        /// The learners, and the voters that will be learners.
+        /// The learners, including voters that are being demoted to learners.
         learners: u64,
     } => if *index == 0 { Detail } else { Story },
-        "members since {index}: {}", members(*voters, *outgoing, *learners);
-    /// Entries went through the state machine.
+        "members since index {index}: {}", members(*voters, *outgoing, *learners);
+    /// Entries were applied to the state machine.
     Applied = "applied" {
         /// First index.
         first: u64,
         /// Last index.
         last: u64,
-        /// Chain hash at the last.
+        /// The chain hash at `last`.
         chain: u64,
-        /// The state machine's hash after the last.
+        /// The state machine's hash after applying `last`.
         state_hash: u64,
-    } => Fine, "applied {first} to {last}";
+    } => Fine, "applied entries {first} to {last}";
     /// The node began to serialise its state.
     SnapshotStarted = "snapshot_started" {
         /// Applied index at that moment.
         index: u64,
         /// Bytes to serialise.
         bytes: u64,
-    } => Story, "snapshot starts at {index}, {bytes} bytes";
-    /// The snapshot is durable and the log behind it may go.
+    } => Story, "snapshot starts at index {index}, {bytes} bytes";
+    /// The snapshot is durable, and the log that it covers can be removed.
     SnapshotFinished = "snapshot_finished" {
-        /// The index the snapshot stands for.
+        /// The last index that the snapshot covers.
         index: u64,
-        /// Bytes of its file.
+        /// The size of the snapshot file.
         bytes: u64,
-        /// From start to durability.
+        /// The time from the start until the snapshot was durable.
         took_ns: u64,
-        /// From start to the end of the serialisation; writing it to the disk is the rest.
+        /// The time from the start until serialisation finished. The rest of `took_ns` was spent
+        /// writing to disk.
         serialized_ns: u64,
     } => Story, "snapshot {index} durable after {} ms", millis(*took_ns);
-    /// The node could not take a snapshot; it tries again before long.
+    /// The node failed to take a snapshot and will retry soon.
     SnapshotFailed = "snapshot_failed" {
-        /// Why: 1 for want of memory, 2 for want of room on the disk, 0 for another reason.
+        /// The cause: 1 = out of memory, 2 = disk full, 0 = other.
         why: u64,
     } => Story, "snapshot failed{}", for_want(*why);
-    /// There was no memory for a snapshot that is restored in one piece.
+    /// There was not enough memory to restore a snapshot in one piece.
     RestoreFailed = "restore_failed" {
         /// The snapshot's index.
         index: u64,
-        /// How many bytes it has.
+        /// The snapshot's size.
         bytes: u64,
-    } => Story, "no memory to restore snapshot {index}, {bytes} bytes";
-    /// A peer's request was larger than this node takes; the connection was closed.
+    } => Story, "not enough memory to restore snapshot {index}, {bytes} bytes";
+    /// A peer's request exceeded `body_limit`, and the connection was closed.
     BodyRefused = "body_refused" {
         /// The peer.
         from: u64,
-        /// How many bytes it has.
+        /// The request's size.
         bytes: u64,
-    } => Story, "refuses {bytes} bytes of n{from}";
-    /// A connection to a peer broke, or was given up; the peer is dialled anew.
+    } => Story, "rejects a request of {bytes} bytes from n{from}";
+    /// A connection to a peer broke or timed out. The node will reconnect.
     LinkLost = "link_lost" {
         /// The peer.
         to: u64,
@@ -273,121 +275,123 @@ events! {
     SnapshotSent = "snapshot_sent" {
         /// The peer.
         to: u64,
-        /// Its index.
+        /// The snapshot's index.
         index: u64,
         /// Whether the peer confirmed it.
         ok: bool,
     } => Detail, "snapshot {index} {} n{to}", if *ok { "sent to" } else { "did not reach" };
-    /// A peer's snapshot replaced the state machine.
+    /// A peer's snapshot replaced the state machine's state.
     SnapshotInstalled = "snapshot_installed" {
-        /// Its index.
+        /// The snapshot's index.
         index: u64,
-        /// Term of the entry there.
+        /// The term of the entry at `index`.
         term: u64,
-        /// Chain hash there.
+        /// The chain hash at `index`.
         chain: u64,
         /// The state machine's hash.
         state_hash: u64,
     } => Story, "snapshot {index} installed";
-    /// The consensus loop ran much later than it had asked for.
+    /// The consensus loop woke much later than scheduled.
     ThreadLate = "thread_late" {
-        /// By how much.
+        /// The delay.
         late_ns: u64,
-        /// Ticks that fell due meanwhile.
+        /// The number of ticks missed during the delay.
         ticks: u64,
-    } => Story, "thread late by {} ms, {ticks} ticks", millis(*late_ns);
-    /// A new log segment began.
+    } => Story, "thread woke {} ms late, missed ticks: {ticks}", millis(*late_ns);
+    /// The WAL started a new segment.
     WalRolled = "wal_rolled" {
-        /// Its number.
+        /// The new segment's number.
         segment: u64,
         /// Segments on disk.
         segments: u64,
-        /// Their bytes.
+        /// The total size of the segments on disk.
         bytes_total: u64,
-    } => Detail, "begins {}, {segments} segments", wal_file(*segment);
-    /// Log segments that a snapshot made superfluous were removed.
+    } => Detail, "starts {}, segments on disk: {segments}", wal_file(*segment);
+    /// Log segments covered by a snapshot were removed.
     Compacted = "compacted" {
         /// The oldest segment that is left.
         first: u64,
         /// Bytes removed.
         bytes_removed: u64,
     } => Detail, "removed {bytes_removed} bytes of log before {}", wal_file(*first);
-    /// The leader holds a lease, or holds it for longer: until then no other node can be elected.
+    /// The leader acquired or extended its lease. No other node can be elected before the lease
+    /// expires.
     LeaseHeld = "lease_held" {
         /// The term it leads.
         term: u64,
-        /// Until when, on the host's monotonic clock.
+        /// The expiry time, on the host's monotonic clock.
         until_ns: u64,
     } => Fine, "lease until {} ms", millis(*until_ns);
-    /// The leader gave its lease up before its time: it stepped down, or hands leadership over.
+    /// The leader released its lease early, because it stepped down or is transferring leadership.
     LeaseEnded = "lease_ended" {
         /// The term it led.
         term: u64,
-    } => Detail, "gives its lease up";
-    /// Reads were admitted on the strength of the lease, without asking anybody.
+    } => Detail, "releases its lease";
+    /// Reads were admitted under the lease, without contacting a quorum.
     LeaseRead = "lease_read" {
         /// The term it leads.
         term: u64,
-        /// They see at least what is committed up to here.
+        /// The read index. The reads see at least the entries committed up to it.
         index: u64,
-        /// How many.
+        /// The number of reads.
         reads: u64,
-    } => Fine, "{reads} reads at {index} under its lease";
-    /// The leader hands leadership over.
+    } => Fine, "{} at index {index} under its lease", host::human::counted(*reads, "reads");
+    /// The leader started a leadership transfer.
     TransferStarted = "transfer_started" {
         /// The term it leads.
         term: u64,
-        /// To whom.
+        /// The target of the transfer.
         to: u64,
-    } => Story, "hands leadership to n{to}";
-    /// More than before in this boot wait here for what becomes of a proposal or a read.
+    } => Story, "transfers leadership to n{to}";
+    /// The number of pending proposals and reads reached a new maximum since boot.
     WaitersGrew = "waiters_grew" {
-        /// How many.
+        /// The number of pending requests.
         count: u64,
-    } => Detail, "{count} wait for an outcome";
-    /// A leader sent entries that this node knows to be committed: an answer came too late for it.
+    } => Detail, "{count} requests pending";
+    /// A leader resent entries that this node knows to be committed, because an acknowledgement
+    /// arrived too late.
     AppendRepeated = "append_repeated" {
         /// The last entry of the message.
         last: u64,
-        /// How far the log was known to be committed.
+        /// This node's commit index.
         committed: u64,
-    } => Detail, "received entries up to {last} again, {committed} committed";
-    /// More bytes than before in this boot wait to be sent to a peer.
+    } => Detail, "received entries up to {last} again, commit index {committed}";
+    /// The send queue to a peer reached a new maximum size since boot.
     QueueGrew = "queue_grew" {
         /// The peer.
         to: u64,
-        /// How many bytes.
+        /// The size of the queue.
         bytes: u64,
-    } => Detail, "{bytes} bytes wait to be sent to n{to}";
-    /// The disk has no room for the log; the node waits for some.
+    } => Detail, "{bytes} bytes queued for n{to}";
+    /// The disk is full, and the WAL is waiting for free space.
     DiskFull = "disk_full_waits" {
         /// The segment that it could not write.
         segment: u64,
-    } => Story, "no room for {}", wal_file(*segment);
-    /// There is room again, and the log is written.
+    } => Story, "disk full, cannot write {}", wal_file(*segment);
+    /// Disk space is available again, and WAL writes have resumed.
     DiskRoom = "disk_has_room" {
-        /// How long it waited.
+        /// How long the WAL waited.
         waited_ns: u64,
-    } => Story, "room again after {} ms", millis(*waited_ns);
-    /// The leader's disk has written nothing for long, while a majority has what it lacks; another is
-    /// to lead.
+    } => Story, "disk space available again after {} ms", millis(*waited_ns);
+    /// The leader's disk has stalled while a majority committed entries that it lacks. The leader
+    /// gives up leadership.
     DiskHangs = "disk_hangs" {
-        /// The last entry that its disk has.
+        /// The last index persisted on the leader's disk.
         persisted: u64,
-        /// The last entry that is committed.
+        /// The commit index.
         committed: u64,
-        /// For how long.
+        /// How long the disk has made no progress.
         hangs_ns: u64,
     } => Story,
-        "its disk has entries up to {persisted} of {committed} committed, and none more for {} ms",
+        "disk has persisted up to index {persisted} of {committed} committed, stalled for {} ms",
         millis(*hangs_ns);
-    /// The log file ended in bytes that are no record, as after a power loss; they were cut.
+    /// A WAL segment ended in an incomplete record, as after a power loss, and was truncated.
     TailCut = "tail_cut" {
         /// The segment.
         segment: u64,
-        /// Where the good bytes end.
+        /// The end of the valid data.
         offset: u64,
-        /// How many bytes were cut.
+        /// The number of bytes removed.
         bytes: u64,
-    } => Story, "cut {bytes} torn bytes of {} at {offset}", wal_file(*segment);
+    } => Story, "truncated {bytes} torn bytes of {} at offset {offset}", wal_file(*segment);
 }

@@ -1,21 +1,22 @@
-//! What a node keeps on its disk, and what it replicates, outlives the version of the program that
-//! wrote it. Whoever reads it tells three things apart: what this version knows; what is torn or
-//! damaged, which checksums tell; and what is whole and unknown, which another version wrote. The
-//! last ends the node with one sentence and leaves the folder as it is. It is never skipped nor cut
-//! off: this node would have another state than the others from there on.
+//! Format compatibility. Data that a node stores or replicates outlives the program version that
+//! wrote it. Readers distinguish three cases: data that this version understands; torn or corrupt
+//! data, which checksums detect; and intact data in an unknown format, which another version wrote.
+//! The last case stops the node with a one-line error and leaves the data directory untouched. Such
+//! data is never skipped or truncated, because this node's state would then diverge from the
+//! others'.
 //!
-//! So a layout that was released stays as it is. Something new gets what no older version has: a
-//! command, an entry or a record of the log a kind of its own, a snapshot another number of its
-//! format.
+//! A released layout therefore never changes. Anything new gets an identifier that no older version
+//! uses: a new kind for a command, entry or log record, and a new format number for a snapshot.
 
 use std::fmt::Display;
 use std::io;
 
-/// Why a file or a part of one does not serve whose checksums are good.
+/// The error text for data that has valid checksums but an unknown format.
 pub(crate) const FOREIGN: &str = "another version of the program wrote it, in a format that this one \
                                   does not read: run that version";
 
-/// The error of something whole that another version wrote, in a format that this one does not know.
+/// Returns the error for intact data that another version wrote in an unknown format. `what` names
+/// the data.
 pub fn foreign(what: impl Display) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, format!("{what}: {FOREIGN}"))
 }

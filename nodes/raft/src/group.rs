@@ -1,10 +1,11 @@
-//! One Raft group as the loop sees it: the `raft` crate's state machine, the election timeout
-//! pinned to a named draw, the facts that follow from changes of term and role, and who waits for
-//! proposals and reads.
+//! One Raft group in the consensus loop. Wraps the raft-rs state machine, makes its election
+//! timeout deterministic, emits events for term and role changes, and tracks pending proposals and
+//! reads.
 //!
-//! The crate draws election timeouts from the operating system's entropy. After every step that
-//! could have drawn one it is overwritten by a draw keyed by (group, count of role changes and
-//! campaigns), so that a seed decides it and one more message shifts nothing.
+//! raft-rs samples election timeouts from OS entropy. After every step that may have sampled one,
+//! it is overwritten with a value from a named random stream, keyed by (group, number of role
+//! changes and campaigns). The seed therefore determines the timeouts, and an extra message does
+//! not shift them.
 
 mod abstains;
 mod admission;
@@ -44,7 +45,7 @@ use members::{Change, Farewell};
 use transfer::Transfer;
 pub(crate) use transfer::TransferReply;
 
-/// Where a reader waits.
+/// The callback of a read.
 pub(crate) type ReadReply = Answer<()>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,77 +55,80 @@ struct Seen {
     leader: u64,
 }
 
-/// A group.
+/// One Raft group's state on this node.
 pub(crate) struct Group {
     pub(crate) id: u32,
     config: Config,
     pub(crate) raw: RawNode<LogStore>,
     seen: Seen,
-    /// How many timeouts were drawn, and the last one.
+    /// The number of election timeouts sampled so far. `election_timeout` is the latest, in ticks.
     draws: u64,
     pinned: usize,
     asking: Asking,
     abstains: Abstains,
-    /// The term in which it has voted for itself as the only voter.
+    /// The term in which this node voted for itself as the sole voter.
     stands: Option<u64>,
-    /// The latest term that the disk surely has.
+    /// The latest term known to be durable.
     durable_term: u64,
-    /// The last valid message of a leader, or boot.
+    /// The time of the last valid message from a leader, or of boot.
     heard: Mono,
-    /// When it last led.
+    /// The last time that this node was the leader.
     led: Mono,
-    /// The term for which the own vote has left.
+    /// The latest term for which this node's vote for itself was emitted.
     own_vote: u64,
     pub(crate) committed: u64,
-    /// How far the state machine is.
+    /// The last index applied to the state machine.
     pub(crate) applied: u64,
-    /// Planted: the last entry that went to the state machine, committed or not.
+    /// The last index passed to the state machine, committed or not. Used by the injected bug
+    /// `uncommitted_applied`.
     handed: u64,
-    /// Commit moved and is not in the WAL; it goes with the next batch.
+    /// The commit index has advanced but is not in the WAL yet. The next batch will include it.
     pub(crate) commit_unwritten: bool,
-    /// A peer's snapshot is being made durable; until then the group's time stands still.
+    /// A peer's snapshot is being made durable. The group does not tick meanwhile.
     pub(crate) installing: bool,
-    /// Batches in the WAL that have not completed.
+    /// The number of this group's WAL batches that have not completed.
     pub(crate) outstanding: u64,
-    /// This turn's proposals.
+    /// The proposals received in this iteration of the loop.
     pub(crate) proposals: Vec<(Entry, Reply)>,
     waiters: VecDeque<Waiter>,
-    /// Proposals that went to the state machine, and their number.
+    /// Batches of proposals passed to the state machine but not applied yet. `applying_count` is
+    /// the number of proposals in them.
     applying: VecDeque<Applying>,
     applying_count: usize,
     /// The size of the proposals in `waiters` and `applying`.
     waiting_bytes: u64,
-    /// Readers without a read index yet.
+    /// Reads for which no read index has been requested yet.
     reading: Vec<ReadReply>,
-    /// When the first of them came.
+    /// The arrival time of the oldest read in `new_reads`.
     reading_since: Mono,
-    /// Readers whose read index has been asked for, by the number under which it was, and when.
+    /// Reads waiting for a read index, as (request number, request time, callbacks).
     asked: VecDeque<(u64, Mono, Vec<ReadReply>)>,
     read_count: u64,
-    /// The last read index that was confirmed, or given up with the term.
+    /// The number of the last read index request that was confirmed, or abandoned when the term
+    /// ended.
     read_settled: u64,
-    /// Readers that wait for the state machine to reach an index.
+    /// Confirmed reads waiting for the state machine to reach their read index.
     behind: Vec<(u64, ReadReply)>,
-    /// The most waiters that were stated.
+    /// The highest count reported in a `WaitersGrew` event.
     stated_waiters: usize,
-    /// The last promise that was stated: term, index, to whom.
+    /// The (term, index, recipient) of the last `AppendAcked` event.
     pub(crate) promised: (u64, u64, u64),
     plants: Plants,
-    /// With `reads = "lease"`: what this node promises whoever leads.
+    /// With `reads = "lease"`: this node's promise to the leader not to vote for another node.
     promise: Option<Promise>,
-    /// Whether it has heard a leader in this boot.
+    /// Whether this node has received a message from a leader since boot.
     heard_any: bool,
-    /// With `reads = "lease"`: what it may do while it leads.
+    /// With `reads = "lease"`: the lease that this node holds while it is the leader.
     lease: Option<Lease>,
-    /// The end of the lease that was stated last.
+    /// The lease expiry last reported in a `LeaseHeld` event.
     lease_stated: Mono,
-    /// Leadership is being handed over.
+    /// The leadership transfer in progress.
     transfer: Option<Transfer>,
-    /// Who belongs to the group.
+    /// The membership currently in effect.
     pub(crate) membership: Membership,
-    /// A change of members that this leader was asked for.
+    /// The membership change in progress, if it was requested from this leader.
     change: Option<Change>,
-    /// How far this leader, which is to be no voter, has come with leaving.
+    /// The progress of this leader's handover, if a membership change removes it from the voters.
     farewell: Option<Farewell>,
     deferral: Option<defer::Deferral>,
     late: late::Late,
@@ -197,19 +201,19 @@ impl Group {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// Whether a peer's snapshot is to be installed with the next Ready.
+    /// Returns whether the next Ready will install a peer's snapshot.
     pub(crate) fn has_snapshot(&self) -> bool {
         self.raw.raft.raft_log.unstable.snapshot.is_some()
     }
 
-    /// Whom it follows; 0 if nobody is known. Who does not belong to the group hears of no leader
-    /// any more, and sends nobody to the last one.
+    /// Returns the leader's id, or 0 if unknown. A non-member returns 0, because it no longer
+    /// receives updates and must not redirect clients to a stale leader.
     pub(crate) fn leader(&self) -> u64 {
         let raft = &self.raw.raft;
         if self.membership.belongs(raft.id) { raft.leader_id } else { 0 }
     }
 
-    /// Draws the next election timeout.
+    /// Samples the next election timeout.
     pub(crate) fn redraw(&mut self, host: &Host) {
         let (min, max) = self.config.election_ticks();
         let key = u64::from(self.id) << 32 | self.draws;
@@ -218,7 +222,7 @@ impl Group {
         self.raw.raft.set_randomized_election_timeout(self.pinned);
     }
 
-    /// Ticks until something can happen by time alone.
+    /// Returns the number of ticks until the next timer expires.
     pub(crate) fn ticks_to_event(&self) -> u64 {
         let raft = &self.raw.raft;
         let ticks = if self.is_leader() {
@@ -226,7 +230,7 @@ impl Group {
             let quorum = raft.election_timeout().saturating_sub(raft.election_elapsed);
             heartbeat.min(quorum)
         } else if !raft.promotable() {
-            // It never campaigns.
+            // This node is not a voter, so it never campaigns.
             raft.election_timeout()
         } else {
             raft.randomized_election_timeout().saturating_sub(raft.election_elapsed)
@@ -234,7 +238,7 @@ impl Group {
         ticks.max(1) as u64
     }
 
-    /// One tick. True if it may have made work.
+    /// Advances the group by one tick. Returns true if there may be work to process.
     pub(crate) fn tick(&mut self, host: &Host, now: Mono) -> bool {
         if self.stands_still()
             || self.waits_for_ever()
@@ -264,7 +268,7 @@ impl Group {
         true
     }
 
-    /// A message from a peer.
+    /// Handles a message from a peer.
     pub(crate) fn step(&mut self, host: &Host, now: Mono, mut message: Message) {
         use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
         if self.holds(&message)
@@ -298,7 +302,8 @@ impl Group {
         let disowned = self.disowns(&mut message);
         self.forgets(&message);
         let stated = (message.get_msg_type(), message.commit, message.reject);
-        // Errors are messages from strangers and dropped proposals; neither needs an answer here.
+        // The possible errors are a message from an unknown peer and a dropped proposal. Neither
+        // needs a response here.
         let _ = self.raw.step(message);
         self.concludes(from, term, stated);
         self.raw.raft.msgs.extend(disowned.into_iter().chain(protest));
@@ -312,8 +317,8 @@ impl Group {
         self.timer_goes_on(timer);
     }
 
-    /// States that a leader sends what this node knows to be committed, where leaders do that for want of an
-    /// answer.
+    /// Emits `AppendRepeated` if `append_timeout` is set and a leader resends entries that this
+    /// node knows to be committed.
     fn notes_repetition(&self, host: &Host, message: &Message) {
         let term = self.raw.raft.term;
         let committed = self.raw.raft.raft_log.committed;
@@ -323,7 +328,8 @@ impl Group {
         }
     }
 
-    /// Planted: the election timer as it stands, if a heartbeat of the known leader is to leave it.
+    /// Injected bug `heartbeat_resets_nothing`: for a heartbeat from the known leader, returns the
+    /// elapsed election ticks so that the caller can undo the timer reset.
     fn keeps_timer(&self, message: &Message) -> Option<usize> {
         let raft = &self.raw.raft;
         let known = message.get_msg_type() == MessageType::MsgHeartbeat
@@ -331,8 +337,8 @@ impl Group {
         (self.plants.heartbeat_resets_nothing && known).then_some(raft.election_elapsed)
     }
 
-    /// Pins the election timeout and states what has become of the node. `again` is a campaign that
-    /// changed neither term nor role.
+    /// Makes the election timeout deterministic again, and handles and reports any change of term,
+    /// role or leader. `repeated_campaign` marks a campaign that changed neither term nor role.
     pub(crate) fn observe(&mut self, host: &Host, again: bool) {
         let raft = &self.raw.raft;
         let now = Seen { term: raft.term, role: raft.state, leader: raft.leader_id };
@@ -361,7 +367,7 @@ impl Group {
             }
             StateRole::Leader => {
                 let log = self.raw.store();
-                let last = log.mark(log.last()).expect("the last entry is held");
+                let last = log.mark(log.last()).expect("the last entry is in the log");
                 let last_index = last.index;
                 let last_term = last.term;
                 let chain = last.chain;
@@ -376,7 +382,7 @@ impl Group {
         }
     }
 
-    /// The facts of a message that is handed to the transport now.
+    /// Emits the events for a message that is being passed to the transport.
     pub(crate) fn note_leaving(&mut self, host: &Host, me: u64, message: &Message) {
         let group = self.id;
         let term = message.term;
@@ -392,7 +398,7 @@ impl Group {
         }
     }
 
-    /// Puts this turn's proposals into the log, as one message.
+    /// Appends this iteration's proposals to the log, using one Raft message.
     pub(crate) fn propose(&mut self, host: &Host) {
         if self.proposals.is_empty() {
             return;
@@ -426,18 +432,18 @@ impl Group {
             let waiter = |((index, reply), bytes)| Waiter { index, term, bytes, reply };
             self.waiters.extend((first..).zip(replies).zip(sizes).map(waiter));
         } else {
-            // Raft takes all entries of a message or none, so these are in no log.
+            // Raft accepts all entries of a message or none, so none of these is in any log.
             replies.into_iter().for_each(|reply| reply.give(Err(ProposeError::Dropped)));
         }
         self.observe(host, false);
     }
 
-    /// Whether a proposer waits for a majority.
+    /// Returns whether any proposal is waiting to be committed.
     pub(crate) fn has_waiters(&self) -> bool {
         !self.waiters.is_empty()
     }
 
-    /// Those who wait for entries up to `index`, in order.
+    /// Removes and returns the waiters for entries up to `index`, in order.
     pub(crate) fn waiters_to(&mut self, index: u64) -> Vec<Waiter> {
         let n = self.waiters.partition_point(|w| w.index <= index);
         if n == 0 {
@@ -449,22 +455,22 @@ impl Group {
         self.waiters.drain(..n).collect()
     }
 
-    /// Entries of `term` now lie at `first` and after, in place of what was proposed here. That is
-    /// no loss yet: they are not committed, another node may still hold the old ones, win with them
-    /// and commit them (figure 8 of the Raft paper). Only what is *applied* there decides, and this
-    /// node does not keep who waits until then, so nobody knows.
+    /// Fails the local proposals that entries of `term` overwrote from index `first` on. Their
+    /// outcome is unknown: another node may still have the old entries, win an election and commit
+    /// them (figure 8 of the Raft paper). Only the entry *applied* at an index settles the outcome,
+    /// and this node does not keep the waiters that long.
     pub(crate) fn overwritten(&mut self, first: u64, term: u64) {
         if self.plants.answer_by_index_alone {
             return;
         }
         while self.waiters.back().is_some_and(|w| w.index >= first && w.term < term) {
-            let waiter = self.waiters.pop_back().expect("looked at above");
+            let waiter = self.waiters.pop_back().expect("checked by the loop condition");
             self.waiting_bytes -= waiter.bytes;
             waiter.reply.give(Err(ProposeError::Stopped));
         }
     }
 
-    /// States it if entries from `first` on take the place of others.
+    /// Emits `Replaced` if appending at index `first` overwrites existing entries.
     pub(crate) fn states_replaced(&self, host: &Host, first: u64) {
         let log = self.raw.store();
         if let Some(end) = (first <= log.last()).then(|| log.mark(log.last())).flatten() {
@@ -476,7 +482,7 @@ impl Group {
         }
     }
 
-    /// Tells Raft how far the state machine is, as far as Raft can believe it.
+    /// Advances Raft's applied index to `index`, capped at the committed and persisted indices.
     pub(crate) fn advance_applied(&mut self, index: u64) {
         let log = &self.raw.raft.raft_log;
         let known = index.min(log.committed).min(log.persisted);
@@ -491,7 +497,7 @@ fn asks_for_vote(message: &Message) -> bool {
     matches!(message.get_msg_type(), MsgRequestVote | MsgRequestPreVote)
 }
 
-/// An entry as it is proposed.
+/// Builds the log entry for a proposal.
 pub(crate) fn proposal(context: Bytes, data: Bytes) -> Entry {
     let mut entry = Entry::default();
     (entry.context, entry.data) = (context, data);

@@ -1,35 +1,38 @@
-//! The leader's lease: until when, on its own clock, no other node can have been elected, so that it
-//! may answer a read without asking anybody. raft-rs's `LeaseBased` is not used: it knows no clock.
+//! The leader lease: the period, on the leader's clock, in which no other node can be elected.
+//! During it the leader serves reads without contacting a quorum. raft-rs's `LeaseBased` mode is
+//! not used, because it has no clock.
 //!
-//! - The leader stamps each heartbeat with its monotonic clock, read before the message leaves, and
-//!   with the length of the promise that it counts on. A voter that makes that promise returns the
-//!   stamp; one that does not (other settings) takes it out, so members that are being configured
-//!   anew one by one are safe. The lease ends one promise after the quorum-th greatest stamp.
-//! - The promise: for the lower election timeout after it processed a leader's last message, or after
-//!   it booted (it may have forgotten what it had promised), a voter answers no request for a vote.
-//!   It holds whether or not raft-rs's `check_quorum` is on. The voter's own candidacy keeps it too,
-//!   but counts ticks, of which the first may come at once: hence one tick less. Ticks that are
-//!   missed or withheld (held threads, a snapshot being installed) only make it longer.
-//! - Any majority that elects another node holds a voter that returned a stamp this lease counts. It
-//!   voted after its promise, hence after the lease, provided that clocks run apart by no more than
-//!   `lease_drift`; having voted it returns no stamp of the old term. The leader itself is the
-//!   exception: it makes no promise (with both `check_quorum` and `pre_vote` off a node of a later
-//!   term could never come back otherwise) and loses its lease with its leadership.
-//! - A leader that hands over gives the lease up before it says so, for the rest of its term: the
-//!   order to campaign may be under way for long, and voters exempt that campaign from their
-//!   promise. In later terms a stale order elects nobody: its term is that of an election decided.
+//! - The leader stamps each heartbeat with its monotonic clock, read before sending, and with the
+//!   length of the promise that it requires. A voter that makes that promise echoes the stamp. A
+//!   voter with other settings removes it, so rolling configuration changes are safe. The lease
+//!   expires one promise length after the latest stamp that a quorum has reached.
+//! - The promise: a voter ignores vote requests for the minimum election timeout after it processed
+//!   the leader's last message. It does the same after boot, because it may have forgotten a
+//!   promise. This holds with or without `check_quorum`. The voter's own candidacy also respects
+//!   the promise, but is timed in ticks, and the first tick may come immediately. The promise is
+//!   therefore one tick shorter. Missed or suppressed ticks (a blocked thread, a snapshot
+//!   installation) only lengthen it.
+//! - Any majority that elects another node includes a voter whose stamp the lease counts. That
+//!   voter voted after its promise expired, and so after the lease expired, provided that clocks
+//!   drift by at most `lease_drift`. Having voted, it echoes no more stamps of the old term. The
+//!   leader itself makes no promise, and loses its lease with its leadership. Otherwise, with
+//!   `check_quorum` and `pre_vote` both off, a node with a later term could never rejoin.
+//! - A leader releases its lease for the rest of its term before it starts a leadership transfer.
+//!   `MsgTimeoutNow` may be delayed for a long time, and voters exempt the resulting campaign from
+//!   their promise. In later terms a stale `MsgTimeoutNow` elects no one, because the election for
+//!   its term is already decided.
+//! - During a membership change, the lease lasts only as long as the current configuration supports
+//!   it. A joint configuration needs promises from a majority of each half, because either half may
+//!   elect a leader afterwards. The lease is recomputed, and may end early, when the leader enters
+//!   a configuration. That configuration cannot elect a leader earlier, because committing its
+//!   entry requires the current leader.
+//! - A leader that resumes from suspend finds its lease expired, because the host's monotonic clock
+//!   keeps running during suspend. A suspended voter keeps its promise.
 //!
-//! - Where members change, a lease lasts only as long as the configuration in force warrants: in a
-//!   joint one a majority of either half must have promised, for either may elect once it is left.
-//!   It is counted anew, and may end early, when the leader enters a configuration; nobody can be
-//!   elected by that one before, for its entry needs the leader to be committed.
+//! Not handled: a host whose clocks all stop, and a voter that restarts with shorter timeouts or
+//! without leases while its old promise is still running. These cases break the guarantee.
 //!
-//! - A machine that is suspended finds on waking that its lease has ended: the host's monotonic clock goes
-//!   on in its sleep. A voter that slept has kept its promise meanwhile.
-//!
-//! Left out: a machine whose clocks all stood still, and a voter that is restarted with lower timeouts, or
-//! without leases, while an old promise of its own still runs; all break the bound.
-//! After Ongaro's thesis, 6.4.1, and Gray and Cheriton's leases (1989).
+//! Based on section 6.4.1 of Ongaro's dissertation, and on Gray and Cheriton's leases (1989).
 
 use std::time::Duration;
 
@@ -39,22 +42,23 @@ use host::unit::{Ratio, nanos};
 
 use crate::rope::Numbers;
 
-/// Marks a context that ends in a stamp; raft-rs's own are numbers of 8 bytes, or empty.
+/// The last byte of a context that ends in a stamp. raft-rs's own contexts are 8-byte numbers or
+/// empty.
 const MARK: u8 = b'L';
 /// Bytes that a stamp adds to a context.
 const STAMP: usize = 17;
 
-/// What a heartbeat carries for the lease, and what its answer returns.
+/// The lease data that a heartbeat carries and its response echoes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    /// The leader's clock before the heartbeat left.
+    /// The leader's clock reading before it sent the heartbeat.
     pub(crate) sent: Mono,
-    /// How long a promise the leader counts on.
+    /// The length of the promise that the leader requires.
     pub(crate) promise_ns: u64,
 }
 
 impl Stamp {
-    /// A heartbeat's context with the stamp behind what raft-rs wants to say.
+    /// Returns raft-rs's heartbeat `context` with this stamp appended.
     pub(crate) fn seal(self, context: &[u8]) -> Bytes {
         let mut out = BytesMut::with_capacity(context.len() + STAMP);
         out.put_slice(context);
@@ -64,7 +68,7 @@ impl Stamp {
         out.freeze()
     }
 
-    /// Takes the stamp out of a context and leaves what raft-rs put there.
+    /// Removes and returns the stamp in `context`, leaving raft-rs's own data.
     pub(crate) fn take(context: &mut Bytes) -> Option<Stamp> {
         if context.len() % 8 != 1 || context.last() != Some(&MARK) {
             return None;
@@ -75,28 +79,29 @@ impl Stamp {
     }
 }
 
-/// What a voter promises whoever leads: not to elect another for so long.
+/// A voter's promise to the leader not to vote for another node for a fixed time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Promise {
-    /// How long requests for votes go unanswered.
+    /// How long the voter ignores vote requests.
     silence: Duration,
-    /// How long it takes at least until the voter votes, itself included.
+    /// The minimum time before the voter votes for any node, including itself.
     pub(crate) least: Duration,
 }
 
 impl Promise {
-    /// The promise of a node whose shortest election timeout has so many ticks.
+    /// Creates the promise of a node whose minimum election timeout is `election_ticks` ticks.
     pub(crate) fn new(tick: Duration, election_ticks: u64) -> Promise {
         let ticks = |n: u64| Duration::from_nanos(nanos(tick).saturating_mul(n));
         Promise { silence: ticks(election_ticks), least: ticks(election_ticks.saturating_sub(1)) }
     }
 
-    /// Whether it still binds, having heard a leader (or booted) at `heard`.
+    /// Returns whether the promise is still in effect. `last_contact` is the time of the last
+    /// message from a leader, or of boot.
     pub(crate) fn binds(&self, heard: Mono, now: Mono) -> bool {
         now.since(heard) < self.silence
     }
 
-    /// Whether a leader that counts on this stamp may count on this voter.
+    /// Returns whether this promise is at least as long as the stamp requires.
     pub(crate) fn covers(&self, stamp: Stamp) -> bool {
         stamp.promise_ns <= nanos(self.least)
     }
@@ -106,23 +111,23 @@ impl Promise {
 #[derive(Debug)]
 pub(crate) struct Lease {
     me: u64,
-    /// The other voters, each with the greatest stamp it returned in this term.
+    /// The other voters, each with the latest stamp that it echoed in this term.
     peers: Vec<(u64, Mono)>,
-    /// The voters, and in a joint configuration also the old ones.
+    /// The voters, and the outgoing voters of a joint configuration.
     halves: [Vec<u64>; 2],
     promise_ns: u64,
-    /// The promise less what two clocks run apart meanwhile.
+    /// The lease duration: the promise length minus the maximum clock drift over that time.
     span: Duration,
     given_up: bool,
     until: Mono,
 }
 
 impl Lease {
-    /// Of a node that leads nothing yet.
+    /// Creates an inactive lease for a node that is not the leader yet.
     pub(crate) fn new(me: u64, promise: Promise, drift: Ratio) -> Lease {
         let promise_ns = nanos(promise.least);
         let lost = u128::from(promise_ns) * u128::from(drift.0);
-        // Rounded up, for the remainder is rounded down.
+        // Round the drift up, so that the lease duration is rounded down.
         let lost = u64::try_from(lost.div_ceil(1_000_000)).unwrap_or(u64::MAX);
         Lease {
             me,
@@ -135,8 +140,8 @@ impl Lease {
         }
     }
 
-    /// From now on these voters decide, and if there are old ones, these as well. True if the lease
-    /// thereby ends earlier than it was to: whoever was not asked may elect somebody else.
+    /// Sets the voters and, for a joint configuration, the outgoing voters. Returns true if this
+    /// shortens the lease, because voters that have not promised could elect another leader.
     pub(crate) fn follows(&mut self, voters: &[u64], outgoing: &[u64]) -> bool {
         let known =
             |id: u64| self.peers.iter().find(|(peer, _)| *peer == id).map_or(Mono(0), |p| p.1);
@@ -154,27 +159,27 @@ impl Lease {
         ends_early
     }
 
-    /// A term of leadership begins; no stamp of an earlier one counts.
+    /// Resets the lease for a new term of leadership. Stamps from earlier terms do not count.
     pub(crate) fn begin(&mut self) {
         self.peers.iter_mut().for_each(|(_, stamp)| *stamp = Mono(0));
         (self.given_up, self.until) = (false, Mono(0));
     }
 
-    /// Leadership ended, or will: no lease any more in this term. True if it was held.
+    /// Releases the lease for the rest of the term. Returns true if it was still valid.
     pub(crate) fn give_up(&mut self, now: Mono) -> bool {
         let held = self.holds(now);
         (self.given_up, self.until) = (true, Mono(0));
         held
     }
 
-    /// What goes with a heartbeat that leaves at `now` or later.
+    /// Returns the stamp for a heartbeat that is sent at `now` or later.
     pub(crate) fn stamp(&self, now: Mono) -> Stamp {
         Stamp { sent: now, promise_ns: self.promise_ns }
     }
 
-    /// A voter returned a stamp of this term.
+    /// Records a stamp of this term that a voter echoed, and extends the lease if possible.
     pub(crate) fn returned(&mut self, from: u64, stamp: Mono, now: Mono) {
-        // What lies ahead of the own clock was never sent.
+        // A stamp from the future cannot have been sent by this leader.
         let Some(peer) = self.peers.iter_mut().find(|(id, _)| *id == from && stamp <= now) else {
             return;
         };
@@ -188,8 +193,8 @@ impl Lease {
         }
     }
 
-    /// The greatest stamp that a majority of each half returned, or a greater one; never ends if the
-    /// leader is a majority by itself.
+    /// Returns the latest stamp that a majority of each voter set has reached, or `Mono::NEVER` if
+    /// the leader alone is a majority.
     fn quorum(&self) -> Mono {
         let [voters, outgoing] = &self.halves;
         if outgoing.is_empty() {
@@ -209,19 +214,19 @@ impl Lease {
         stamps().filter(enough).max().unwrap_or(Mono(0))
     }
 
-    /// A leader that is a majority by itself extends its lease when it needs it.
+    /// Renews an expired lease if the leader alone is a majority.
     pub(crate) fn extend_alone(&mut self, now: Mono) {
         if !self.given_up && now >= self.until && self.quorum() == Mono::NEVER {
             self.until = now + self.span;
         }
     }
 
-    /// Until when it lasts; zero if none was taken or it was given up.
+    /// Returns the expiry time, or zero if the lease was never acquired or was released.
     pub(crate) fn until(&self) -> Mono {
         self.until
     }
 
-    /// Whether a read may be admitted at that moment.
+    /// Returns whether the lease is valid at `now`.
     pub(crate) fn holds(&self, now: Mono) -> bool {
         now < self.until
     }

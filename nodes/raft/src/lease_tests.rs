@@ -1,5 +1,5 @@
-//! The lease alone, against a model of voters whose clocks run apart: no majority can vote while it
-//! lasts. And the format of the stamp.
+//! Tests the lease in isolation, and the stamp encoding. A model of voters with drifting clocks
+//! checks that no majority can vote while the lease is valid.
 
 use super::*;
 use proptest::prelude::*;
@@ -19,12 +19,12 @@ fn ms(n: u64) -> Mono {
 }
 
 #[test]
-fn it_counts_from_the_stamp_that_a_quorum_returned() {
+fn lease_starts_at_the_stamp_that_a_quorum_echoed() {
     let mut lease = lease(5, 10_000);
     lease.returned(2, ms(100), ms(101));
-    assert!(!lease.holds(ms(101)), "two of five are no majority");
+    assert!(!lease.holds(ms(101)), "two of five are not a majority");
     lease.returned(3, ms(50), ms(102));
-    // 140 ms, which is the promise of 15 ticks less one, less 1 %.
+    // The promise is 15 ticks minus one (140 ms), less 1% for drift.
     assert_eq!(lease.until(), Mono(50_000_000 + 138_600_000));
     lease.returned(4, ms(90), ms(103));
     assert_eq!(lease.until(), Mono(90_000_000 + 138_600_000));
@@ -33,7 +33,11 @@ fn it_counts_from_the_stamp_that_a_quorum_returned() {
     assert_eq!(lease.until(), Mono(95_000_000 + 138_600_000));
     lease.returned(4, ms(200), ms(199));
     lease.returned(9, ms(150), ms(199));
-    assert_eq!(lease.until(), Mono(95_000_000 + 138_600_000), "from the future, from a stranger");
+    assert_eq!(
+        lease.until(),
+        Mono(95_000_000 + 138_600_000),
+        "stamps from the future or from a non-member are ignored"
+    );
 }
 
 #[test]
@@ -46,7 +50,7 @@ fn even_clusters_need_more_than_half() {
 }
 
 #[test]
-fn what_is_given_up_comes_back_with_the_next_term_only() {
+fn released_lease_is_reacquired_only_in_a_new_term() {
     let mut lease = lease(3, 0);
     lease.returned(2, ms(100), ms(101));
     assert!(lease.holds(ms(239)) && !lease.holds(ms(240)));
@@ -54,36 +58,36 @@ fn what_is_given_up_comes_back_with_the_next_term_only() {
     lease.returned(2, ms(200), ms(201));
     assert!(!lease.holds(ms(201)));
     lease.begin();
-    assert!(!lease.holds(ms(201)), "no stamp of the term before counts");
+    assert!(!lease.holds(ms(201)), "stamps from the previous term do not count");
     lease.returned(3, ms(210), ms(211));
     assert!(lease.holds(ms(211)));
 }
 
 #[test]
-fn a_single_member_asks_nobody() {
+fn sole_voter_needs_no_stamps() {
     let mut lease = lease(1, 0);
     assert!(!lease.holds(ms(5)));
     lease.extend_alone(ms(5));
     assert_eq!(lease.until(), ms(145));
     lease.extend_alone(ms(100));
-    assert_eq!(lease.until(), ms(145), "not before it is needed");
+    assert_eq!(lease.until(), ms(145), "the lease is not renewed before it expires");
     let mut three = super::tests::lease(3, 0);
     three.extend_alone(ms(5));
     assert!(!three.holds(ms(5)));
 }
 
 #[test]
-fn a_joint_configuration_asks_both_halves() {
+fn joint_configuration_needs_a_majority_of_both_halves() {
     let mut lease = lease(3, 0);
     lease.returned(2, ms(100), ms(101));
     assert_eq!(lease.until(), ms(240));
-    // 4 and 5 have promised nothing, and with 1 they are the majority to come.
-    assert!(lease.follows(&[1, 4, 5], &[1, 2, 3]), "it ends early");
+    // 4 and 5 have not promised anything, and are a majority of the new voters 1, 4 and 5.
+    assert!(lease.follows(&[1, 4, 5], &[1, 2, 3]), "the lease ends early");
     assert!(!lease.holds(ms(102)));
     lease.returned(4, ms(110), ms(111));
-    assert_eq!(lease.until(), ms(240), "of the old ones 2 promised from 100 on");
+    assert_eq!(lease.until(), ms(240), "old voter 2 promised from 100 ms");
     lease.returned(2, ms(120), ms(121));
-    assert_eq!(lease.until(), ms(250), "of the new ones 4 promised from 110 on");
+    assert_eq!(lease.until(), ms(250), "new voter 4 promised from 110 ms");
     assert!(!lease.follows(&[1, 4, 5], &[]));
     assert_eq!(lease.until(), ms(250));
     lease.returned(2, ms(130), ms(131));
@@ -92,20 +96,23 @@ fn a_joint_configuration_asks_both_halves() {
 }
 
 #[test]
-fn who_is_added_has_promised_nothing() {
+fn added_voter_starts_without_a_promise() {
     let mut lease = lease(3, 0);
     lease.returned(2, ms(100), ms(101));
-    assert!(lease.follows(&[1, 2, 3, 4], &[]), "one of three others is no majority of four");
+    assert!(
+        lease.follows(&[1, 2, 3, 4], &[]),
+        "the leader and one voter are not a majority of four"
+    );
     lease.returned(4, ms(90), ms(102));
     assert_eq!(lease.until(), ms(230));
-    // What a member promised before it was removed does not count when it is back.
+    // A promise made before a member was removed does not count after it is added again.
     assert!(!lease.follows(&[1, 2], &[]));
     assert!(lease.follows(&[1, 2, 3, 4], &[]));
     assert!(!lease.holds(ms(103)));
 }
 
 #[test]
-fn a_leader_that_becomes_one_of_several_asks_them() {
+fn former_sole_voter_needs_stamps_from_new_voters() {
     let mut lease = lease(1, 0);
     lease.extend_alone(ms(5));
     assert!(lease.follows(&[1, 2], &[1]));
@@ -116,16 +123,18 @@ fn a_leader_that_becomes_one_of_several_asks_them() {
 }
 
 #[test]
-fn a_voter_that_promises_less_is_not_counted_on() {
+fn voter_with_a_shorter_promise_does_not_count() {
     let asks = lease(3, 0).stamp(ms(1));
     assert!(Promise::new(TICK, 15).covers(asks) && Promise::new(TICK, 16).covers(asks));
     assert!(!Promise::new(TICK, 14).covers(asks));
 }
 
-/// A heartbeat's way to one voter and back, in true nanoseconds; `None` if it got lost.
+/// The latencies of a heartbeat to one voter and of its response, in real nanoseconds. `None` if it
+/// was lost.
 type Trip = Option<(u64, u64)>;
 
-/// Mostly quick, for the end of a lease is near the end of a promise only then.
+/// Generates mostly fast round trips, because only then does a lease expire close to the end of a
+/// promise.
 fn trip() -> impl Strategy<Value = Trip> {
     let quick = (0u64..2_000_000, 0u64..20_000_000);
     let slow = (0u64..400_000_000, 0u64..400_000_000);
@@ -134,7 +143,7 @@ fn trip() -> impl Strategy<Value = Trip> {
 
 proptest! {
     #[test]
-    fn a_stamp_comes_out_as_it_went_in(
+    fn stamp_round_trips(
         numbers in prop::collection::vec(any::<u64>(), 0..3), sent: u64, promise_ns: u64,
     ) {
         let context: Vec<u8> = numbers.iter().flat_map(|n| n.to_le_bytes()).collect();
@@ -147,21 +156,21 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
         let _ = Stamp::take(&mut Bytes::from(bytes));
     }
 
-    /// Clocks run at rates of their own, apart by at most the drift; heartbeats take any time on
-    /// their way, and some are lost. At the end of the lease fewer than a majority may vote.
+    /// Clocks run at different rates, within the drift bound. Heartbeats have arbitrary latency,
+    /// and some are lost. At the last moment of the lease, fewer than a majority may vote.
     #[test]
-    fn no_majority_votes_while_it_lasts(
+    fn no_majority_can_vote_while_the_lease_is_valid(
         voters in 2u64..8,
         drift_ppm in 0u32..100_000,
         rates in prop::collection::vec(
             prop_oneof![Just(0u64), Just(1_000_000), 0u64..=1_000_000], 8),
         beats in prop::collection::vec(prop::collection::vec(trip(), 8), 1..12),
     ) {
-        // Rate of a clock: true time times (1 + share of the drift).
+        // Each clock reads real time multiplied by (1 + its fraction of the drift).
         let rate = |who: u64| {
             1_000_000_000_000u128
                 + u128::from(drift_ppm) * u128::from(rates[who as usize - 1])
@@ -189,7 +198,7 @@ proptest! {
             if !lease.holds(Mono(clock(1, back))) {
                 continue;
             }
-            // The last true moment at which the leader believes that it holds.
+            // The last real time at which the leader considers the lease valid.
             let until = lease.until().0;
             let mut end = (u128::from(until) * 1_000_000_000_000 / rate(1)) as u64;
             while clock(1, end) >= until {

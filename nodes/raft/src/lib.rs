@@ -1,13 +1,14 @@
-//! Consensus for real nodes: tikv's `raft` with everything it leaves to its user. Several groups
-//! per process share one write-ahead log, one connection per peer and one clock; snapshots are
-//! taken on a named thread and streamed beside Raft; what a node did is stated as typed facts.
+//! A Raft driver: TiKV's `raft` crate (raft-rs) plus everything that it leaves to the application.
+//! All groups in a process share one write-ahead log (WAL), one connection per peer and one clock.
+//! Snapshots are taken on a named thread and streamed separately from Raft messages. The node
+//! reports its actions as typed events.
 //!
-//! [`start`] recovers from disk and runs; the [`Raft`] handle proposes, reads and stops. The
-//! replicated thing is a [`StateMachine`]. The path of a write: `propose` -> loop (`driver`,
-//! `group`) -> Ready (`ready`) -> WAL (`wal`) and peers (`transport`) -> commit -> `apply` -> the
-//! proposer's answer.
+//! [`start`] recovers from disk and starts the node. The [`Raft`] handle proposes, reads and stops.
+//! The application implements [`StateMachine`]. A write takes this path: `propose` -> consensus
+//! loop (`driver`, `group`) -> Ready (`ready`) -> WAL (`wal`) and peers (`transport`) -> commit ->
+//! `apply` -> response to the proposer.
 //!
-//! Left out: reads from followers.
+//! Not supported: follower reads.
 
 mod answer;
 mod apply;
@@ -52,33 +53,35 @@ use driver::Input;
 use mailbox::Mailbox;
 use members::{Changed, Membership, Target};
 
-/// Longest body of a proposal.
+/// The maximum size of a proposal's body, in bytes.
 pub const MAX_BODY: usize = transport::codec::MAX_BODY;
-/// Longest context of a proposal.
+/// The maximum size of a proposal's context, in bytes.
 pub const MAX_CONTEXT: usize = wal::codec::MAX_CONTEXT - chain::ENVELOPE;
 
-/// What became of a proposal that went through.
+/// The result of a proposal that was committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Its place in the log.
+    /// The log index of the entry.
     pub index: u64,
     /// The term it was proposed in.
     pub term: u64,
-    /// What the state machine answered.
+    /// The state machine's response.
     pub reply: Bytes,
 }
 
-/// Why a proposal or a read did not go through.
+/// The reason why a proposal or a read failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposeError {
-    /// This node does not lead; surely nothing happened. `leader` is 0 if it knows none.
+    /// This node is not the leader. The request had no effect.
     NotLeader {
-        /// Who leads, as far as this node knows.
+        /// The current leader as known to this node, or 0 if unknown.
         leader: u64,
     },
-    /// It never entered a log, or another entry was applied at its place: it is surely not applied.
+    /// The proposal was definitely not applied: it never entered a log, or a different entry was
+    /// applied at its index.
     Dropped,
-    /// Nobody here will learn what became of it: it may be applied, now or later.
+    /// The outcome is unknown and this node will not report it. The proposal may have been applied,
+    /// or may be applied later.
     Stopped,
 }
 
@@ -95,13 +98,13 @@ impl fmt::Display for ProposeError {
 
 impl std::error::Error for ProposeError {}
 
-/// What the loop and its handles share.
+/// State shared between the consensus loop and the `Raft` handles.
 pub(crate) struct Shared {
     inbox: Mailbox<Input>,
     groups: Vec<u32>,
-    /// Per group whom it follows.
+    /// The known leader of each group, or 0.
     leaders: Vec<AtomicU64>,
-    /// Per group who belongs to it, as this node knows.
+    /// The membership of each group, as known to this node.
     members: Mutex<Vec<Membership>>,
     outcome: Mutex<Option<Result<(), (io::ErrorKind, String)>>>,
     ended: Notify,
@@ -130,7 +133,7 @@ impl Shared {
     }
 }
 
-/// A callback, and a future of what it is called with.
+/// Returns a callback and a future that resolves to the callback's argument.
 fn told<T: Send + 'static>() -> (
     impl FnOnce(Result<T, ProposeError>) + Send + 'static,
     impl Future<Output = Result<T, ProposeError>> + Send,
@@ -140,7 +143,7 @@ fn told<T: Send + 'static>() -> (
     (reply, async move { outcome.await.unwrap_or(Err(ProposeError::Stopped)) })
 }
 
-/// A running node's consensus. Clones share it.
+/// A handle to a running Raft node. Clones refer to the same node.
 #[derive(Clone)]
 pub struct Raft {
     shared: Arc<Shared>,
@@ -151,9 +154,10 @@ impl Raft {
         Raft { shared }
     }
 
-    /// Proposes a command: `context` is its small header, `data` its body, which is shared and not
-    /// copied. The future completes when the command went through this node's state machine, or
-    /// cannot. It is in the queue when this returns, whether or not anybody waits.
+    /// Proposes a command. `context` is a small header and `data` is the body, which is shared
+    /// rather than copied. The future completes when this node's state machine has applied the
+    /// command, or the proposal has failed. The proposal is queued before this returns, even if the
+    /// future is never polled.
     pub fn propose(
         &self,
         group: u32,
@@ -166,7 +170,7 @@ impl Raft {
         outcome
     }
 
-    /// Puts something for a group into the queue, if there is such a group.
+    /// Queues a request for `group`, or fails it with `Dropped` if there is no such group.
     fn ask<T>(
         &self,
         group: u32,
@@ -179,9 +183,9 @@ impl Raft {
         }
     }
 
-    /// Like `propose`, for many at a time: `reply` is called with the outcome, on a thread of the
-    /// driver, and must not take long. It is always called: with `Stopped` if nobody will learn the
-    /// outcome. `data_crc` is the crc32 of `data`, on which the log will rely.
+    /// Like `propose`, but with a callback, for callers with many concurrent proposals. `reply`
+    /// runs on a driver thread and must return quickly. It is always called, with `Stopped` if the
+    /// outcome is unknown. `data_crc` must be the CRC32 of `data`, because the log relies on it.
     pub fn propose_with(
         &self,
         group: u32,
@@ -198,8 +202,9 @@ impl Raft {
         self.ask(group, reply, |reply| Input::Propose { group, context, data, reply });
     }
 
-    /// Completes when this node's state machine holds everything that was acknowledged anywhere
-    /// before the call: a read of it is then linearizable. Only a leader can say so.
+    /// Waits until this node's state machine has applied every write that any node acknowledged
+    /// before the call. Reading the state machine is then linearizable. Succeeds only on the
+    /// leader.
     pub fn read(
         &self,
         group: u32,
@@ -209,7 +214,7 @@ impl Raft {
         outcome
     }
 
-    /// Like `read`, for many at a time.
+    /// Like `read`, but with a callback, for callers with many concurrent reads.
     pub fn read_with(
         &self,
         group: u32,
@@ -218,10 +223,13 @@ impl Raft {
         self.ask(group, reply, |reply| Input::Read { group, reply });
     }
 
-    /// Hands leadership of the group to another member. Completes when another leader of a later
-    /// term is known here, whoever it is. `NotLeader` if this node does not lead; `Dropped` if `to`
-    /// is no other member, or if nothing came of it within the lower election timeout (it may still
-    /// happen then). Waits for as long as no leader is known. Proposals meanwhile are `Dropped`.
+    /// Transfers leadership of the group to member `to`. Completes when this node learns of another
+    /// leader in a later term, which need not be `to`, and keeps waiting while no leader is known.
+    /// Proposals fail with `Dropped` during the transfer.
+    ///
+    /// Fails with `NotLeader` if this node is not the leader. Fails with `Dropped` if `to` is not
+    /// another member, or if the transfer did not finish within the minimum election timeout (it
+    /// may still happen later).
     pub fn transfer(
         &self,
         group: u32,
@@ -232,7 +240,7 @@ impl Raft {
         outcome
     }
 
-    /// Like `transfer`, without a future.
+    /// Like `transfer`, but with a callback.
     pub fn transfer_with(
         &self,
         group: u32,
@@ -242,9 +250,9 @@ impl Raft {
         self.ask(group, reply, |reply| Input::Transfer { group, to, reply });
     }
 
-    /// Makes the group what `target` says. Completes when it is so, or surely will not be by this
-    /// call; `Dropped` means that nothing was begun and it may be tried again, `Stopped` that it
-    /// may still be gone through with.
+    /// Changes the group's membership to `target`. Completes when the change has taken effect or
+    /// has definitely failed. `Dropped` means that the change was not started and can be retried.
+    /// `Stopped` means that it may still complete.
     pub fn change(
         &self,
         group: u32,
@@ -255,7 +263,7 @@ impl Raft {
         outcome
     }
 
-    /// Like `change`, without a future.
+    /// Like `change`, but with a callback.
     pub fn change_with(
         &self,
         group: u32,
@@ -265,7 +273,7 @@ impl Raft {
         self.ask(group, reply, |reply| Input::Change { group, target, reply });
     }
 
-    /// Who belongs to the group, as this node knows; nobody if there is no such group.
+    /// Returns the group's membership as known to this node. It is empty if there is no such group.
     pub fn membership(&self, group: u32) -> Membership {
         match self.shared.groups.binary_search(&group) {
             Ok(at) => self.shared.members.lock()[at].clone(),
@@ -273,7 +281,7 @@ impl Raft {
         }
     }
 
-    /// Whom the group follows here; 0 if nobody is known.
+    /// Returns the group's leader as known to this node, or 0 if unknown.
     pub fn leader(&self, group: u32) -> u64 {
         match self.shared.groups.binary_search(&group) {
             Ok(at) => self.shared.leaders[at].load(Ordering::Relaxed),
@@ -281,16 +289,16 @@ impl Raft {
         }
     }
 
-    /// Stops gracefully: no proposal is taken any more, leadership is handed over, and what is known
-    /// to be committed is applied and answered, all of it within the upper election timeout. When
-    /// this returns without error, everything that was promised is durable and no task runs any more;
-    /// that takes as long as the disk does.
+    /// Shuts down gracefully: rejects new proposals, transfers leadership, and applies and responds
+    /// to entries known to be committed, all within the maximum election timeout. On success,
+    /// everything acknowledged is durable and all tasks have exited. The wait for the disk has no
+    /// timeout.
     pub async fn stop(&self) -> io::Result<()> {
         let _ = self.shared.inbox.push(Input::Stop);
         self.ended().await
     }
 
-    /// Completes when consensus has ended here: by a stop, or with the error of a disk that failed.
+    /// Waits until the consensus loop has exited, either after a shutdown or with a disk error.
     pub async fn ended(&self) -> io::Result<()> {
         loop {
             let notified = self.shared.ended.notified();

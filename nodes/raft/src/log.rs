@@ -1,8 +1,8 @@
-//! The log as Raft reads it: entries in memory from shortly behind the last snapshot, hard state,
-//! and the metadata of the snapshot that is durable on this host. Beside each entry stand its chain
-//! hash and the place in the WAL where it ends, for the facts that checks need. Owned by the
-//! consensus loop alone, so there is no lock; it is readable as soon as a Ready was handed over,
-//! durable or not.
+//! The in-memory log that raft-rs reads: the entries from shortly before the last snapshot onwards,
+//! the hard state, and the metadata of this host's durable snapshot. Each entry is stored with its
+//! chain hash and its end offset in the WAL, for the events that checks use. Only the consensus
+//! loop accesses it, so there is no lock. Entries are readable as soon as their Ready has been
+//! processed, even if they are not durable yet.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +20,7 @@ pub(crate) struct Place {
     pub(crate) end: u64,
 }
 
-/// An entry with what the driver knows about it.
+/// An entry with its chain hash and WAL location.
 #[derive(Clone, Debug)]
 pub(crate) struct Slot {
     pub(crate) entry: Entry,
@@ -28,7 +28,7 @@ pub(crate) struct Slot {
     pub(crate) place: Place,
 }
 
-/// A log position and what identifies it.
+/// A log index with the term and chain hash that identify the log up to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) index: u64,
@@ -42,17 +42,18 @@ impl Mark {
 
 /// One group's log.
 pub(crate) struct LogStore {
-    /// The position just before the first entry that is held.
+    /// The position just before the first entry in memory.
     before: Mark,
     slots: VecDeque<Slot>,
     hard: HardState,
-    /// Who belongs to the group at the newest snapshot.
+    /// The membership as of the newest snapshot.
     conf: ConfState,
-    /// A snapshot was asked for that names a member which the newest one does not know yet.
+    /// Set when raft-rs requested a snapshot for a member that the newest snapshot does not
+    /// include.
     wanted: AtomicBool,
     /// The newest snapshot; index 0 if there is none.
     snapshot: Mark,
-    /// The newest whose mark is in the durable log: what a reboot would find.
+    /// The newest snapshot whose WAL record is durable. A restart would recover this one.
     durable: Mark,
 }
 
@@ -74,7 +75,7 @@ impl LogStore {
     }
 
     pub(crate) fn set_hard(&mut self, hard: HardState) {
-        assert!(hard.term >= self.hard.term, "terms never fall");
+        assert!(hard.term >= self.hard.term, "the term must not decrease");
         self.hard = hard;
     }
 
@@ -86,12 +87,12 @@ impl LogStore {
         self.snapshot
     }
 
-    /// The newest snapshot that a reboot would find; what lies behind it may go.
+    /// Returns the newest snapshot that a restart would recover. The log up to it can be removed.
     pub(crate) fn durable_mark(&self) -> Mark {
         self.durable
     }
 
-    /// The log that holds this snapshot's mark is durable.
+    /// Records that this snapshot's WAL record is durable.
     pub(crate) fn mark_durable(&mut self, mark: Mark) {
         if mark.index > self.durable.index {
             self.durable = mark;
@@ -111,7 +112,8 @@ impl LogStore {
         self.slots.get(usize::try_from(offset).ok()?)
     }
 
-    /// Term and chain at an index that is held, or just before the first that is.
+    /// Returns the position at `index`, if that is an entry in memory, the index just before them,
+    /// or the snapshot's index.
     pub(crate) fn mark(&self, index: u64) -> Option<Mark> {
         if index == self.before.index {
             return Some(self.before);
@@ -122,16 +124,17 @@ impl LogStore {
         self.slot(index).map(|s| Mark { index, term: s.entry.term, chain: s.chain })
     }
 
-    /// Where the entry at `index` of a term of at most `term` ends in the WAL.
+    /// Returns where the entry at `index` ends in the WAL, if its term is at most `term` and no
+    /// snapshot covers it.
     pub(crate) fn place(&self, index: u64, term: u64) -> Option<Place> {
         let slot = self.slot(index)?;
         (slot.entry.term <= term && index > self.snapshot.index).then_some(slot.place)
     }
 
-    /// Puts an entry at its index; what lay there and after is gone. The chain hash is returned.
+    /// Appends an entry, discarding any entries at or after its index. Returns its chain hash.
     pub(crate) fn append(&mut self, entry: Entry) -> u64 {
         let index = entry.index;
-        assert!(index >= self.first(), "entry {index} lies before {}", self.first());
+        assert!(index >= self.first(), "entry {index} precedes the first index {}", self.first());
         assert!(index <= self.last() + 1, "entry {index} leaves a gap after {}", self.last());
         self.slots.truncate((index - self.first()) as usize);
         let before = self.slots.back().map_or(self.before.chain, |s| s.chain);
@@ -140,15 +143,18 @@ impl LogStore {
         chain
     }
 
-    /// Records where the entry lies in the WAL.
+    /// Records where the entry at `index` ends in the WAL.
     pub(crate) fn set_place(&mut self, index: u64, place: Place) {
         let offset = (index - self.first()) as usize;
         self.slots[offset].place = place;
     }
 
-    /// A peer's snapshot takes the place of the whole log. Its mark is not durable yet.
+    /// Replaces the whole log with a peer's snapshot, whose WAL record is not durable yet.
     pub(crate) fn install(&mut self, mark: Mark, conf: ConfState) {
-        assert!(mark.index > self.snapshot.index, "an older snapshot replaces nothing");
+        assert!(
+            mark.index > self.snapshot.index,
+            "an installed snapshot must be newer than the current one"
+        );
         self.slots.clear();
         self.before = mark;
         self.snapshot = mark;
@@ -156,14 +162,15 @@ impl LogStore {
         self.hard.commit = self.hard.commit.max(mark.index);
     }
 
-    /// The own snapshot at `mark` is durable; entries up to `keep` behind it stay in memory.
+    /// Records a durable snapshot that this node took, and drops all but the last `keep` entries
+    /// that it covers.
     pub(crate) fn snapshotted(&mut self, mark: Mark, conf: ConfState, keep: u64) {
         assert!(mark.index >= self.snapshot.index && mark.index <= self.last());
         (self.snapshot, self.conf) = (mark, conf);
         self.forget_to(mark.index.saturating_sub(keep));
     }
 
-    /// Whether a new snapshot was asked for since this was asked last.
+    /// Returns whether a new snapshot was requested since the last call.
     pub(crate) fn wants_snapshot(&self) -> bool {
         self.wanted.swap(false, Ordering::Relaxed)
     }
@@ -177,39 +184,39 @@ impl LogStore {
         }
     }
 
-    /// Begins a recovered log: nothing is held, and the next entry comes right after `mark`.
+    /// Empties the log during recovery, so that the next entry directly follows `position`.
     pub(crate) fn restart_after(&mut self, mark: Mark) {
         self.slots.clear();
         self.before = mark;
     }
 
-    /// Takes over entries that recovery has read and verified.
+    /// Stores the entries that recovery has read and verified.
     pub(crate) fn adopt(&mut self, slots: VecDeque<Slot>) {
         assert!(self.slots.is_empty());
         assert!(slots.front().is_none_or(|s| s.entry.index == self.first()));
         self.slots = slots;
     }
 
-    /// The position just before the first entry that is held.
+    /// Returns the position just before the first entry in memory.
     pub(crate) fn start(&self) -> Mark {
         self.before
     }
 
-    /// Planted: whatever the log holds counts as committed.
+    /// Injected bug `log_end_taken_for_committed`: treats the whole log as committed.
     pub(crate) fn commit_all(&mut self) {
         self.hard.commit = self.last();
     }
 
-    /// Up to where the log is committed for the sole reason that it holds changes of members: a
-    /// leader appends none before it knows the one before to be committed, and says so with it. A
-    /// power loss may leave the later change without that word; a node that then stood for
-    /// election by the voters of two changes ago could win against those of today.
+    /// Returns the commit index implied by the membership changes in the log. A leader appends a
+    /// change only after the previous one is committed, and sends that commit index with it. A
+    /// power loss may keep the later change but lose the commit index. A node that then campaigned
+    /// among the voters of two changes ago could win without a majority of the current voters.
     pub(crate) fn committed_by_changes(&self) -> u64 {
         let mut changes = self.slots.iter().rev().filter(|s| is_change(&s.entry));
         changes.nth(1).map_or(0, |slot| slot.entry.index)
     }
 
-    /// Recovery found this durable snapshot.
+    /// Records the durable snapshot that recovery found.
     pub(crate) fn recovered_snapshot(&mut self, mark: Mark, conf: ConfState) {
         (self.snapshot, self.durable) = (mark, mark);
         self.conf = conf;
@@ -233,7 +240,11 @@ impl Storage for LogStore {
         if low < self.first() {
             return Err(Error::Store(StorageError::Compacted));
         }
-        assert!(high <= self.last() + 1, "entries to {high} asked of a log to {}", self.last());
+        assert!(
+            high <= self.last() + 1,
+            "requested entries up to {high}, but the log ends at {}",
+            self.last()
+        );
         let max_size = max_size.into().unwrap_or(u64::MAX);
         let from = (low - self.first()) as usize;
         let until = (high - self.first()) as usize;
@@ -263,7 +274,7 @@ impl Storage for LogStore {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
-        // Nobody installs a snapshot by which it does not belong to the group.
+        // A node does not install a snapshot whose configuration excludes it.
         let conf = &self.conf;
         let mut named = conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing);
         if !named.any(|id| *id == to) {
@@ -277,13 +288,13 @@ impl Storage for LogStore {
     }
 }
 
-/// Bytes that an entry takes in a message, nearly.
+/// Returns the approximate size of an entry in a message.
 pub(crate) fn entry_size(entry: &Entry) -> u64 {
     (entry.data.len() + entry.context.len() + 24) as u64
 }
 
-/// The snapshot as Raft sees it: metadata, and the chain hash in place of data, which lies in a
-/// file.
+/// Builds the `Snapshot` for raft-rs. Its data field holds only the chain hash, because the state
+/// is in a file.
 pub(crate) fn snapshot_message(mark: Mark, conf: &ConfState) -> Snapshot {
     let mut snapshot = Snapshot::default();
     let meta = snapshot.mut_metadata();
@@ -294,7 +305,7 @@ pub(crate) fn snapshot_message(mark: Mark, conf: &ConfState) -> Snapshot {
     snapshot
 }
 
-/// The position that such a snapshot stands for; `None` if it is not one of ours.
+/// Returns the log position of a `Snapshot` built by `snapshot_message`, or `None` for any other.
 pub(crate) fn snapshot_mark(snapshot: &Snapshot) -> Option<Mark> {
     let chain = u64::from_le_bytes(snapshot.data.as_ref().try_into().ok()?);
     let meta = snapshot.get_metadata();
@@ -313,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_entry_truncates_what_lay_there() {
+    fn append_at_an_existing_index_truncates_the_log() {
         let mut log = LogStore::new(ConfState::default());
         for i in 1..=5 {
             log.append(entry(i, 1, 1));
@@ -339,12 +350,12 @@ mod tests {
         assert_eq!(log.snapshot(0, 2).unwrap().get_metadata().index, 8);
         assert_eq!(snapshot_mark(&log.snapshot(0, 2).unwrap()), log.mark(8));
         assert!(!log.wants_snapshot());
-        assert!(log.snapshot(0, 3).is_err(), "it does not know 3");
+        assert!(log.snapshot(0, 3).is_err(), "the snapshot does not include member 3");
         assert!(log.wants_snapshot() && !log.wants_snapshot());
     }
 
     #[test]
-    fn an_installed_snapshot_is_no_durable_one() {
+    fn installed_snapshot_is_not_durable_until_recorded() {
         let mut log = LogStore::new(ConfState::default());
         let mark = |index| Mark { index, term: 1, chain: index };
         log.install(mark(73), ConfState::default());

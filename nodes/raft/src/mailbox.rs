@@ -1,7 +1,8 @@
-//! A queue with many writers and one reader, made for "batch per loop turn": the reader takes
-//! everything that waits by swapping two vectors, and however many items arrive while it sleeps, it
-//! is woken once. No allocation per item once the vectors have grown; no bound, because what flows
-//! through it is bounded where it arises (frames by the window, proposals by their callers).
+//! A multi-producer, single-consumer queue for processing one batch per loop iteration. The reader
+//! takes all queued items by swapping two vectors, and is woken once however many items arrive
+//! while it sleeps. Nothing is allocated per item once the vectors have grown. The queue is
+//! unbounded because its producers are bounded: messages by the in-flight window, and proposals by
+//! their callers.
 
 use host::Mutex;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ struct Inner<T> {
     closed: bool,
 }
 
-/// The queue. Clones share it.
+/// A handle to the queue. Clones refer to the same queue.
 pub(crate) struct Mailbox<T>(Arc<Mutex<Inner<T>>>);
 
 impl<T> Clone for Mailbox<T> {
@@ -27,7 +28,7 @@ impl<T> Mailbox<T> {
         Mailbox(Arc::new(Mutex::new(Inner { queue: Vec::new(), waker: None, closed: false })))
     }
 
-    /// Adds an item; gives it back if nobody will ever read it.
+    /// Adds an item, or returns it if the mailbox is closed.
     pub(crate) fn push(&self, item: T) -> Result<(), T> {
         let mut inner = self.0.lock();
         if inner.closed {
@@ -42,10 +43,10 @@ impl<T> Mailbox<T> {
         Ok(())
     }
 
-    /// Adds all items and leaves the vector empty. The reader is woken only if `urgent`, which is
-    /// asked under the lock: what the reader says before it looks in here is known, and what it did
-    /// not find when it looked finds it. Otherwise it sees the items when it next has a reason to
-    /// look.
+    /// Moves all `items` into the queue, but wakes the reader only if `urgent` returns true.
+    /// Otherwise the reader sees them on its next poll. `urgent` runs under the lock, so no wake-up
+    /// is lost: if the reader sets a flag and then polls, either `urgent` sees the flag or the poll
+    /// sees the items.
     pub(crate) fn push_lazily(&self, items: &mut Vec<T>, urgent: impl FnOnce() -> bool) {
         let mut inner = self.0.lock();
         if inner.closed {
@@ -61,7 +62,8 @@ impl<T> Mailbox<T> {
         }
     }
 
-    /// Adds all items and leaves the vector empty; false if nobody will ever read them.
+    /// Moves all `items` into the queue. Returns false if they were dropped because the mailbox is
+    /// closed.
     pub(crate) fn push_all(&self, items: &mut Vec<T>) -> bool {
         if items.is_empty() {
             return true;
@@ -81,10 +83,10 @@ impl<T> Mailbox<T> {
         true
     }
 
-    /// Takes everything that waits into the empty vector `out`. `false` after `close`, once nothing
-    /// waits.
+    /// Moves all queued items into `out`, which must be empty. Yields `false` once the mailbox is
+    /// closed and empty.
     pub(crate) fn poll_take(&self, cx: &mut Context<'_>, out: &mut Vec<T>) -> Poll<bool> {
-        assert!(out.is_empty(), "what was taken before must be used first");
+        assert!(out.is_empty(), "the previous batch must be consumed first");
         let mut inner = self.0.lock();
         if !inner.queue.is_empty() {
             std::mem::swap(&mut inner.queue, out);
@@ -99,22 +101,23 @@ impl<T> Mailbox<T> {
         Poll::Pending
     }
 
-    /// Waits for items.
+    /// Waits for items and moves them into `out`. Returns false once the mailbox is closed and
+    /// empty.
     pub(crate) async fn take(&self, out: &mut Vec<T>) -> bool {
         std::future::poll_fn(|cx| self.poll_take(cx, out)).await
     }
 
-    /// Takes what waits now.
+    /// Takes all queued items without waiting.
     pub(crate) fn take_now(&self) -> Vec<T> {
         std::mem::take(&mut self.0.lock().queue)
     }
 
-    /// Whether no more items can come.
+    /// Returns whether the mailbox rejects new items.
     pub(crate) fn is_closed(&self) -> bool {
         self.0.lock().closed
     }
 
-    /// No more items; those that wait can still be taken.
+    /// Rejects further items. Queued items can still be taken.
     pub(crate) fn close(&self) {
         let mut inner = self.0.lock();
         inner.closed = true;
@@ -125,7 +128,7 @@ impl<T> Mailbox<T> {
         }
     }
 
-    /// Closes and drops what waits.
+    /// Closes the mailbox and drops the queued items.
     pub(crate) fn abandon(&self) {
         self.close();
         drop(self.take_now());
@@ -137,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn items_come_out_in_order_and_the_end_after_them() {
+    fn items_are_delivered_in_order_before_close() {
         let mailbox = Mailbox::new();
         let mut cx = Context::from_waker(Waker::noop());
         let mut out = Vec::new();

@@ -1,12 +1,13 @@
-//! The end of the loop. A graceful stop drains first: no proposal is taken any more, groups that this
-//! node leads are handed to the reachable peer that has most of the log, and whoever proposed an
-//! entry here waits with the loop until it is applied. All that takes one upper election timeout at
-//! most. Then the log is made durable, what is known to be committed goes through the state machine,
-//! and only then does anybody learn of the end.
+//! Shutdown of the consensus loop. A graceful shutdown first drains: it rejects new proposals,
+//! transfers each group that this node leads to the reachable peer with the most complete log, and
+//! waits for pending proposals to be applied. Draining takes at most one maximum election timeout.
+//! Then the log is made durable and entries known to be committed are applied. Only then are
+//! callers notified of the shutdown.
 //!
-//! Syncing the log takes as long as the disk does, for a stalled disk too: a stop that gave up there
-//! could not say that what was written is durable. A log that waits for room is not waited for: what
-//! it lacks was promised to nobody. A failure of the disk ends the loop without draining.
+//! The final fsync has no timeout, even on a stalled disk, because a shutdown that gave up could
+//! not guarantee durability. Shutdown does not wait for a log that is blocked on a full disk,
+//! because the unwritten data was never acknowledged. A disk failure exits the loop without
+//! draining.
 
 use std::io;
 
@@ -16,7 +17,7 @@ use super::{Driver, Input};
 use crate::answer::Answer;
 
 impl Driver {
-    /// A graceful stop was asked for.
+    /// Starts a graceful shutdown, unless one is in progress.
     pub(super) fn begin_stop(&mut self, now: Mono) {
         if self.stop_by.is_some() {
             return;
@@ -25,7 +26,8 @@ impl Driver {
         self.hand_all_over();
     }
 
-    /// Hands every group that this node leads to the reachable voter that has most of its log.
+    /// Transfers each group that this node leads to the reachable voter with the highest match
+    /// index.
     fn hand_all_over(&mut self) {
         for at in 0..self.groups.len() {
             let group = &mut self.groups[at];
@@ -35,7 +37,7 @@ impl Driver {
             let reachable = self.peers.iter().filter(|p| p.link.is_up());
             let voters = reachable.filter(|p| group.membership.votes(p.id));
             let matched = |id: u64| group.raw.raft.prs().get(id).map_or(0, |p| p.matched);
-            // Of equals the first, as everywhere.
+            // Ties go to the first peer, as elsewhere.
             let best = voters.map(|p| p.id).rev().max_by_key(|id| matched(*id));
             if let Some(to) = best {
                 group.hand_over(&self.host, to, Answer::new(|_| {}));
@@ -44,15 +46,14 @@ impl Driver {
         }
     }
 
-    /// Whether a graceful stop has nothing to wait for any more, or has waited long enough.
+    /// Returns whether a graceful shutdown has finished draining or has reached its deadline.
     pub(super) fn is_drained(&self) -> bool {
         let Some(stop_by) = self.stop_by else { return false };
         let waits = |g: &super::Group| g.hands_over() || g.has_waiters();
         self.now >= stop_by || !self.groups.iter().any(waits)
     }
 
-    /// Ends everything that belongs to the loop; the WAL is durable before anybody learns of the
-    /// end.
+    /// Stops all tasks of the loop. The WAL is made durable before callers are notified.
     pub(super) async fn end(mut self, mut outcome: io::Result<()>) {
         for at in 0..self.groups.len() {
             self.write_commit(at);
@@ -71,13 +72,13 @@ impl Driver {
         self.tasks.drain(..).chain(self.applier.take()).for_each(Task::cancel);
         self.inbox.abandon();
         let shared = self.shared.clone();
-        // Proposers and readers learn of the end from their dropped answers.
+        // Dropping the responders fails pending proposals and reads with `Stopped`.
         drop(self);
         shared.finish(outcome);
     }
 
-    /// What became durable at last may be known to be committed; it goes through the state machine,
-    /// and with it everything before. Nothing else that waits in the inbox is looked at.
+    /// Applies all entries known to be committed, including those that the final WAL writes made
+    /// durable. Other inputs in the inbox are ignored.
     async fn finish_applying(&mut self) -> io::Result<()> {
         for input in self.inbox.take_now() {
             match input {

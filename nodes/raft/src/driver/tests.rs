@@ -1,6 +1,6 @@
-//! The loop of one of three nodes, without tasks: what would go to its disk and its peers stays where
-//! it is, and the test says when its disk has written, what its peers answer, and what time it is.
-//! Stateless is drawn, so an election timeout is the same each time.
+//! Tests the consensus loop of one node in a three-node cluster, without spawning tasks. Output for
+//! the disk and the peers stays queued. Each test controls when writes complete, how peers respond,
+//! and the clock. Nothing is random, so the election timeout is the same on every run.
 
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl Node {
         machine.set_now(1_000_000_000);
         let host = machine.host();
         let begun = recovered(&host, &config, &members, &[1], |_| Box::new(Stateless));
-        let (driver, _) = at_once(begun).expect("through").unwrap();
+        let (driver, _) = at_once(begun).expect("recovery completes without blocking").unwrap();
         let mut node = Node { machine, driver };
         node.gets(vec![]);
         node.writes();
@@ -61,7 +61,7 @@ impl Node {
         self.gets(vec![]);
     }
 
-    /// The disk has everything.
+    /// Completes all pending WAL writes.
     fn writes(&mut self) {
         while let Some(last) = self.driver.outstanding.back() {
             let seq = last.seq;
@@ -69,7 +69,7 @@ impl Node {
         }
     }
 
-    /// Takes steps until it is so.
+    /// Calls `step` until `done` returns true. Panics after 100 steps.
     fn until(&mut self, done: impl Fn(&Node) -> bool, step: impl Fn(&mut Node)) {
         for _ in 0..100 {
             if done(self) {
@@ -77,21 +77,21 @@ impl Node {
             }
             step(self);
         }
-        panic!("never, but: {:?}", self.machine.words());
+        panic!("condition not reached after 100 steps; events: {:?}", self.machine.words());
     }
 
-    /// How often that was stated.
+    /// Returns how many events with this name were emitted.
     fn said(&self, word: &str) -> usize {
         self.machine.words().iter().filter(|said| *said == word).count()
     }
 
-    /// Requests for votes that have left since this was asked last.
+    /// Drains the send queues and returns the number of vote requests in them.
     fn asked(&self) -> usize {
         let sent = self.driver.peers.iter().flat_map(|peer| peer.link.take_queue());
         sent.filter(|e| e.message.get_msg_type() == MessageType::MsgRequestVote).count()
     }
 
-    /// Both peers have the whole log.
+    /// Makes both peers acknowledge the whole log.
     fn peers_write(&mut self) {
         let index = self.driver.groups[0].raw.raft.raft_log.last_index();
         for peer in [2, 3] {
@@ -100,7 +100,7 @@ impl Node {
         }
     }
 
-    /// A heartbeat later both peers have answered.
+    /// Advances the clock by 50 ms and delivers a heartbeat response from both peers.
     fn beats(&mut self) {
         self.after(50 * MS);
         for peer in [2, 3] {
@@ -108,7 +108,7 @@ impl Node {
         }
     }
 
-    /// Leads, with an entry of its term that everybody has and has applied.
+    /// Makes this node the leader, with an entry of its term replicated to all nodes and applied.
     fn leads(&mut self) {
         self.until(|node| node.said("candidate") > 0, |node| node.after(10 * MS));
         self.writes();
@@ -131,24 +131,27 @@ impl Node {
 }
 
 #[test]
-fn who_slept_for_days_campaigns_a_few_times() {
+fn node_suspended_for_days_campaigns_a_bounded_number_of_times() {
     for (pre_vote, word) in [("on", "pre_candidate"), ("off", "candidate")] {
         let mut node = Node::new(&[("pre_vote", pre_vote)]);
-        // A thread that was held for seconds lives through all of that.
+        // After a pause of a few seconds, all missed ticks are delivered.
         node.after(3000 * MS);
         let held = node.said(word);
-        assert!((9..=20).contains(&held), "{held} campaigns in 3 s of 150 ms to 300 ms each");
+        assert!(
+            (9..=20).contains(&held),
+            "{held} campaigns in 3 s with election timeouts of 150 to 300 ms"
+        );
         node.after(Duration::from_secs(60 * 3600));
         let slept = node.said(word) - held;
         assert!((1..=2 * TIMEOUTS_MAX as usize + 1).contains(&slept), "{slept} campaigns");
-        // And nothing is left for later.
+        // The excess ticks are discarded, not delivered later.
         node.after(MS);
         assert!(node.said(word) - held - slept <= 1);
     }
 }
 
 #[test]
-fn a_leader_that_slept_for_days_sends_a_few_heartbeats() {
+fn leader_suspended_for_days_sends_a_bounded_number_of_heartbeats() {
     let mut node = Node::new(&[("pre_vote", "off"), ("check_quorum", "off")]);
     node.leads();
     node.driver.peers.iter().for_each(|peer| drop(peer.link.take_queue()));
@@ -158,7 +161,7 @@ fn a_leader_that_slept_for_days_sends_a_few_heartbeats() {
 }
 
 #[test]
-fn who_reads_while_a_hung_disk_is_given_up_does_not_wait_for_it() {
+fn read_during_disk_stall_transfer_does_not_wait_for_the_disk() {
     for successor in [false, true] {
         let mut node = Node::new(&[("pre_vote", "off")]);
         node.leads();
@@ -187,14 +190,14 @@ fn who_reads_while_a_hung_disk_is_given_up_does_not_wait_for_it() {
 }
 
 #[test]
-fn a_candidate_asks_ahead_of_its_disk_unless_that_hangs() {
+fn candidate_requests_votes_before_fsync_unless_its_disk_is_stalled() {
     let mut node = Node::new(&[("pre_vote", "off"), ("vote_request", "at_once")]);
     let asked = |node: &mut Node, steps: u32| {
         (0..steps).for_each(|_| node.after(10 * MS));
         node.asked()
     };
     assert!(asked(&mut node, 70) > 0);
-    assert_eq!(asked(&mut node, 300), 0, "its disk has written nothing for 400 ms and more");
+    assert_eq!(asked(&mut node, 300), 0, "the disk has been stalled for at least 400 ms");
     node.writes();
     assert!(node.asked() > 0);
     assert!(asked(&mut node, 31) > 0);
@@ -202,7 +205,8 @@ fn a_candidate_asks_ahead_of_its_disk_unless_that_hangs() {
 
 #[test]
 fn a_leader_bounds_the_number_and_the_bytes_of_waiting_proposals() {
-    // 2,048 requests or 64 MiB by default; the last proposal may exceed the bytes.
+    // The default limits are 2,048 requests and 64 MiB. The last proposal may exceed the byte
+    // limit.
     for (size, admitted) in [(10, 2048), (2_000_000, 34)] {
         let mut node = Node::new(&[("pre_vote", "off")]);
         node.leads();
@@ -229,18 +233,18 @@ fn a_leader_bounds_the_number_and_the_bytes_of_waiting_proposals() {
         let index = node.driver.groups[0].committed;
         node.gets(vec![Input::Applied { group: 1, index }]);
         node.gets((0..admitted).map(|_| propose()).collect());
-        assert_eq!(refused.try_iter().count(), 0, "all room is free again");
+        assert_eq!(refused.try_iter().count(), 0, "the full capacity is available again");
     }
 }
 
-/// A request for a vote, from a node whose log ends at `index`.
+/// Returns a vote request from a node whose log ends at `index`.
 fn vote_request(term: u64, index: u64) -> Message {
     Message { term, index, log_term: u64::from(index > 0), ..Message::default() }
 }
 
 #[test]
 fn a_stale_member_defers_once_per_term_to_an_unknown_candidate_with_a_longer_log() {
-    // n4 is no voter as far as this node knows.
+    // n4 is not a voter in this node's configuration.
     let campaigning = |from, index| {
         let mut node = Node::new(&[("pre_vote", "off")]);
         node.until(|node| node.said("candidate") == 1, |node| node.after(10 * MS));
@@ -250,13 +254,13 @@ fn a_stale_member_defers_once_per_term_to_an_unknown_candidate_with_a_longer_log
         node
     };
     assert!(campaigning(2, 9).said("candidate") > 1, "a voter sees this node's terms");
-    assert!(campaigning(4, 0).said("candidate") > 1, "its log is no longer");
+    assert!(campaigning(4, 0).said("candidate") > 1, "the candidate's log is not longer");
 
     let mut node = campaigning(4, 9);
     node.hears(MessageType::MsgRequestVote, 4, vote_request(2, 9));
     assert_eq!((node.said("candidate"), node.driver.groups[0].raw.raft.vote), (1, 4));
 
-    // The candidate never hears the answer, and repeats itself.
+    // The candidate never receives the response and repeats its request.
     let mut node = campaigning(4, 9);
     for _ in 0..31 {
         node.hears(MessageType::MsgRequestVote, 4, vote_request(1, 9));

@@ -1,10 +1,11 @@
-//! Time as Raft has it. There is no tick timer: when the loop wakes, `tick()` is called as often as was
-//! due, before inputs are looked at, which is what a ticker that buffers its ticks does. A thread that
-//! was held therefore finds its election timeout passed even though the heartbeats wait in the queue:
-//! with `missed_ticks = "drop"` it does not.
+//! Raft's logical clock. There is no tick timer. When the loop wakes, it calls `tick()` once for
+//! each tick that is due before it handles inputs, like a ticker that buffers its ticks. A thread
+//! that was blocked therefore sees its election timeout expire even though heartbeats are waiting
+//! in the queue. `missed_ticks = "drop"` avoids this.
 //!
-//! The clock goes on while a machine sleeps, and a process may be stopped for days. Nobody waits for the
-//! campaigns and heartbeats of all that time, so a turn delivers no more than some election timeouts.
+//! The clock keeps running while a host is suspended, and a process may be stopped for days.
+//! Replaying all the campaigns and heartbeats of that time is pointless, so one iteration delivers
+//! at most `MAX_CATCH_UP_TIMEOUTS` election timeouts' worth of ticks.
 
 use host::Mono;
 
@@ -13,18 +14,18 @@ use crate::config::MissedTicks;
 use crate::event::RaftEvent;
 use crate::group::Group;
 
-/// With dropped ticks, the most ticks between two looks at the clock.
+/// With `missed_ticks = "drop"`, the maximum number of ticks that the loop sleeps.
 const LOOK_TICKS: u64 = 10;
-/// The most upper election timeouts whose ticks one turn delivers: more than a thread that works on
-/// something else is held for, and too few to flood anybody.
+/// The limit on ticks per iteration, in maximum election timeouts. It is longer than a busy thread
+/// stays blocked, but too short to flood peers.
 pub(super) const TIMEOUTS_MAX: u64 = 20;
 
-/// Where time stands, in ticks since a random phase before boot.
+/// The tick counter. Tick 0 is at a random offset before boot.
 pub(crate) struct Ticks {
     pub(crate) origin: Mono,
     pub(crate) tick_ns: u64,
     pub(crate) done: u64,
-    /// When the loop asked to be woken.
+    /// The loop's scheduled wake-up time.
     pub(crate) wake_at: Mono,
 }
 
@@ -66,12 +67,12 @@ impl Driver {
         self.groups.iter_mut().for_each(|group| group.sends_again(now));
     }
 
-    /// Sets when the loop is to wake if nothing arrives.
+    /// Sets the time at which the loop wakes if no input arrives.
     pub(super) fn plan_wake(&mut self) {
         let wait = self.groups.iter().filter(|g| !g.stands_still());
         let wait = wait.map(Group::ticks_to_event).min();
-        // A ticker whose missed ticks are dropped notices a hold by its own lateness, so it has to
-        // look often: what fell due before the next look counts as lived through.
+        // A ticker that drops missed ticks detects a stall by waking late, so it must wake often.
+        // Ticks due before the scheduled wake-up are not counted as missed.
         let wait = match self.config.missed_ticks {
             MissedTicks::Drop => Some(wait.unwrap_or(LOOK_TICKS).min(LOOK_TICKS)),
             MissedTicks::Deliver => wait,

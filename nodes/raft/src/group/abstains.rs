@@ -1,14 +1,20 @@
-//! With `empty_votes = "caught_up"`: a member that boots with an empty disk may have acknowledged entries
-//! that it no longer has. Its vote could elect somebody who lacks them. So it answers no candidate that has a
-//! log, and does not campaign with half of one, until its log holds an entry of a leader's own term and all
-//! that this leader had committed when it was first heard. A new cluster is not held up: there all logs are
-//! empty.
+//! Implements `empty_votes = "caught_up"`. A member that starts with an empty disk may have
+//! acknowledged entries that it no longer has, so its vote could elect a candidate that lacks them.
+//! It therefore ignores candidates with a non-empty log, and does not campaign with a partial log,
+//! until it has caught up. Caught up means that its log contains an entry of a leader's current
+//! term and everything that leader had committed at first contact. A new cluster is not delayed,
+//! because all its logs are empty.
 //!
-//! The price: while no leader is there to bring it up to date, the others need a majority without it. So it
-//! takes three voters. Left out: a second boot before it has caught up, for the disk does not say that it
-//! once was empty; a majority of empty disks, which is a new cluster; a deposed leader that does not know it,
-//! whom it believes as any other. The recovery of Viewstamped Replication (Liskov and Cowling, 2012, section
-//! 4.3) asks a majority who leads; here `check_quorum` keeps that time short.
+//! The cost is that, while there is no leader to catch the member up, the others need a majority
+//! without it. This requires at least three voters.
+//!
+//! Not handled:
+//! - A second restart before the member has caught up, because the disk does not record that it was
+//!   empty.
+//! - A majority of empty disks, which is treated as a new cluster.
+//! - A deposed leader that is unaware of it, which the member trusts like any other leader.
+//!   Recovery in Viewstamped Replication (Liskov and Cowling, 2012, section 4.3) queries a majority
+//!   for the leader. Here `check_quorum` keeps that window short.
 
 use raft::RawNode;
 use raft::eraftpb::{Message, MessageType};
@@ -17,13 +23,13 @@ use super::{Group, asks_for_vote};
 use crate::config::{Config, EmptyVotes};
 use crate::log::LogStore;
 
-/// How far a member is from having a say.
+/// Whether a member is abstaining from elections, and until when.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Abstains {
     No,
-    /// It has heard no leader.
+    /// The member started with an empty disk and has had no contact with a leader.
     Empty,
-    /// Until its log is there.
+    /// The member abstains until its log reaches this term and commit index.
     Until {
         term: u64,
         commit: u64,
@@ -42,7 +48,8 @@ impl Abstains {
 }
 
 impl Group {
-    /// Whether it has part of a log and no say yet.
+    /// Returns whether this node is abstaining and has a partial log. Ends the abstention once the
+    /// node has caught up.
     pub(super) fn catches_up(&mut self) -> bool {
         if self.abstains == Abstains::No {
             return false;
@@ -60,8 +67,8 @@ impl Group {
         self.abstains != Abstains::No && log.last_index() > 0
     }
 
-    /// Whether this asks for a vote that it may not give. Of a leader's message it notes how far it has to
-    /// come.
+    /// Returns whether the message is a vote request that this node must ignore. If it is from a
+    /// leader, records how far the log has to catch up.
     pub(super) fn abstains_from(&mut self, message: &Message) -> bool {
         self.catches_up();
         let known = match self.abstains {
@@ -69,7 +76,7 @@ impl Group {
             Abstains::Empty => 0,
             Abstains::Until { term, .. } => term,
         };
-        // A heartbeat tells only what its follower is known to have.
+        // A heartbeat's commit index is capped at the follower's match index, so it cannot be used.
         let tells =
             matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgSnapshot);
         if tells && message.term > known {

@@ -1,6 +1,7 @@
-//! How much may wait at a leader, for a majority or for the state machine. A request stays even after
-//! its client has given up, so no limit on a connection bounds these. `max_waiters` bounds both their
-//! number and their bytes; what does not fit is refused before it enters the log.
+//! Admission control: limits the requests that wait at a leader to be committed or applied. A
+//! request stays pending after its client has given up, so per-connection limits do not bound them.
+//! `max_waiters` bounds both their number and their bytes. Excess requests are rejected before they
+//! enter the log.
 
 use host::Host;
 use raft::eraftpb::Entry;
@@ -8,38 +9,38 @@ use raft::eraftpb::Entry;
 use super::Group;
 use crate::event::RaftEvent;
 
-/// The bytes that may wait for each of `max_waiters`.
+/// The limit on pending bytes is this value times `max_waiters`.
 const BYTES_PER_WAITER: u64 = 32 << 10;
-/// By how many the waiters have to grow before that is reported again.
+/// `WaitersGrew` is emitted again after the number of waiters has grown by this much.
 const WAITERS_STEP: usize = 32;
 
-/// Proposals that the state machine has been given and has not applied yet.
+/// A batch of proposals passed to the state machine but not applied yet.
 pub(super) struct Applying {
-    /// The index of the last one.
+    /// The last index of the batch.
     pub index: u64,
     pub count: usize,
     pub bytes: u64,
 }
 
-/// What a proposal counts against the limit on bytes.
+/// Returns the size that a proposal counts against the byte limit.
 pub(super) fn size_of(entry: &Entry) -> u64 {
     (entry.context.len() + entry.data.len()) as u64
 }
 
 impl Group {
-    /// The number of proposals and reads that wait here.
+    /// Returns the number of pending proposals and reads.
     fn waiting(&self) -> usize {
         let asked: usize = self.asked.iter().map(|(_, _, replies)| replies.len()).sum();
         self.waiters.len() + self.applying_count + self.reading.len() + asked + self.behind.len()
     }
 
-    /// How many more requests may wait.
+    /// Returns how many more requests can be admitted.
     pub(super) fn room(&self) -> usize {
         (self.config.max_waiters as usize).saturating_sub(self.waiting())
     }
 
-    /// How many of this turn's proposals are admitted, counted from the first. The last one may exceed
-    /// the limit on bytes, so that no size is refused forever.
+    /// Returns how many of this iteration's proposals can be admitted, in order. The last one may
+    /// exceed the byte limit, so that a large proposal is not rejected forever.
     pub(super) fn admissible(&self) -> usize {
         let limit = self.config.max_waiters * BYTES_PER_WAITER;
         let mut bytes = self.waiting_bytes;
@@ -51,12 +52,12 @@ impl Group {
         self.proposals.iter().take(self.room()).take_while(fits).count()
     }
 
-    /// Tells every proposer that waits for a majority that the outcome is unknown.
+    /// Fails every uncommitted proposal with `Stopped` (outcome unknown).
     pub(crate) fn drop_waiters(&mut self) {
         self.waiting_bytes -= self.waiters.drain(..).map(|waiter| waiter.bytes).sum::<u64>();
     }
 
-    /// Stops counting the proposals that the state machine has applied and answered.
+    /// Stops counting the proposals that the state machine has applied and responded to.
     pub(super) fn release_applied(&mut self) {
         while let Some(batch) = self.applying.pop_front_if(|batch| batch.index <= self.applied) {
             self.applying_count -= batch.count;
@@ -64,10 +65,13 @@ impl Group {
         }
     }
 
-    /// Reports the number of waiters when it is clearly higher than ever before.
+    /// Emits `WaitersGrew` if the number of waiters is well above the last reported maximum.
     pub(crate) fn state_waiters(&mut self, host: &Host) {
         let count = self.waiting();
-        assert!(count > 0 || self.waiting_bytes == 0, "bytes are counted though nothing waits");
+        assert!(
+            count > 0 || self.waiting_bytes == 0,
+            "`waiting_bytes` is nonzero but no request is pending"
+        );
         if count >= self.stated_waiters + WAITERS_STEP {
             self.stated_waiters = count;
             host.emit(RaftEvent::WaitersGrew { group: self.id, count: count as u64 });

@@ -1,12 +1,13 @@
-//! The only voter of a group. It needs no vote but its own, so raft-rs lets it lead in the very step in
-//! which it campaigns, before anything is written. That is too early twice. Its disk may lack entries of
-//! the last leader, which raft-rs answers with a panic (`become_leader` asserts that the log is durable).
-//! And it sends entries of a term that a power loss lets it forget: it would lead in that term once more,
-//! with other entries under the same numbers.
+//! Elections in a group with a single voter. That voter needs only its own vote, so raft-rs makes
+//! it the leader in the same step in which it campaigns, before anything is written. This is too
+//! early for two reasons. First, the previous leader's entries may not be durable yet, which makes
+//! raft-rs panic (`become_leader` asserts that the log is durable). Second, the node would send
+//! entries of a term that it could forget in a power loss. It would then lead that term again, with
+//! different entries at the same indices.
 //!
-//! So it votes first and leads when its disk has the vote and the log, as with more voters, where requests
-//! for votes leave after what was written before them. Nobody else can lead meanwhile, and it costs one
-//! sync.
+//! So the node votes first, and becomes the leader once its vote and log are durable. This matches
+//! larger groups, where vote requests are sent only after earlier writes complete. No other node
+//! can become the leader meanwhile, and the cost is one fsync.
 
 use host::{Host, Mono};
 use raft::StateRole;
@@ -16,24 +17,26 @@ use super::{Group, Seen};
 use crate::event::RaftEvent;
 
 impl Group {
-    /// Whether this node is the only one that votes, and does not lead.
+    /// Returns whether this node is the sole voter and is not the leader.
     fn is_alone(&self) -> bool {
         let raft = &self.raw.raft;
         let alone = || raft.prs().conf().voters().ids().iter().all(|id| id == raft.id);
         raft.state != StateRole::Leader && raft.promotable() && alone()
     }
 
-    /// Whether it has voted for itself and waits for its disk.
+    /// Returns whether this node has voted for itself as the sole voter and is waiting for the
+    /// disk.
     fn stands_alone(&self) -> bool {
         self.stands.is_some_and(|term| term == self.raw.raft.term) && self.is_alone()
     }
 
-    /// Whether time changes nothing for the group until its disk has done something.
+    /// Returns whether the group ignores ticks until a disk write completes.
     pub(crate) fn stands_still(&self) -> bool {
         self.installing || self.stands_alone()
     }
 
-    /// With the next tick an only voter campaigns: it votes. True if that is so.
+    /// Votes for this node if it is the sole voter and the next tick would start a campaign.
+    /// Returns true if it voted.
     pub(super) fn votes_alone(&mut self, host: &Host, now: Mono) -> bool {
         let raft = &self.raw.raft;
         if raft.election_elapsed + 1 < raft.randomized_election_timeout() || !self.is_alone() {
@@ -46,7 +49,8 @@ impl Group {
         true
     }
 
-    /// An only voter is told to campaign: it votes. True if that is so.
+    /// Handles `MsgTimeoutNow` on a sole voter by voting for itself. Returns true if the message
+    /// was consumed.
     pub(super) fn obeys_alone(&mut self, host: &Host, message: &Message) -> bool {
         let orders = message.get_msg_type() == MessageType::MsgTimeoutNow;
         if !orders || message.term < self.raw.raft.term || !self.is_alone() {
@@ -68,7 +72,8 @@ impl Group {
         host.emit(RaftEvent::Candidate { group: self.id, term });
     }
 
-    /// Something is durable: an only voter leads if that is its vote and its log.
+    /// Called after a write completes. Makes a sole voter the leader if its vote and log are
+    /// durable.
     pub(crate) fn leads_alone(&mut self, host: &Host) {
         let Some(term) = self.stands else { return };
         let raft = &self.raw.raft;
@@ -83,11 +88,12 @@ impl Group {
         }
         self.own_vote = term;
         host.emit(RaftEvent::VoteGranted { group: self.id, term, to: id });
-        // raft-rs begins each election with a new term. This is the one that the disk has.
+        // raft-rs increments the term when it campaigns. Step back so that it reaches the durable
+        // term.
         self.raw.raft.term = term - 1;
         let _ = self.raw.campaign();
         if !self.is_leader() {
-            // It must know a change of members first; the term is spent.
+            // A pending membership change blocked the campaign. The term is used up, so restore it.
             (self.raw.raft.term, self.raw.raft.vote) = (term, id);
         }
         self.observe(host, false);

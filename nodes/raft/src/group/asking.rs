@@ -1,17 +1,21 @@
-//! With `vote_request = "at_once"`: a candidate asks for votes while its disk still writes its own.
-//! The two need not wait for each other, as long as nobody leads who could forget that it stood: so
-//! the answers that come before the own vote is durable are held until it is. A candidate that loses
-//! power in between has asked in vain; it may grant that term's vote to another, for it was never
-//! counted for itself.
+//! Messages that are sent before earlier writes are durable.
 //!
-//! A candidate whose disk has held something up for `disk_patience` does not ask ahead of it: the votes it
-//! got would elect nobody for as long as the disk hangs.
+//! With `vote_request = "at_once"`, a candidate requests votes while its own vote is still being
+//! written. This is safe as long as no node becomes the leader while it could still forget its
+//! candidacy, so responses are buffered until its own vote is durable. If the candidate loses power
+//! in between, the requests were merely wasted. It may then vote for another node in that term,
+//! because its vote for itself was never counted.
 //!
-//! Source: Ongaro's dissertation, section 9.3, which leaves the candidate's write out of the time of an
-//! election for this reason. Left out: entries of a leader, which leave at once in any case.
+//! A candidate whose disk has been stalled for `disk_patience` does not send requests early,
+//! because the votes that it collected could not elect anyone during the stall.
 //!
-//! And with `heartbeat_answer = "at_once"`: who follows says so whatever its disk does. An answer promises
-//! nothing of the log, only that its sender knows the term, so it waits for that alone.
+//! Source: section 9.3 of Ongaro's dissertation, which omits the candidate's write from the
+//! election time for this reason. A leader's entries are not handled here, because they are always
+//! sent immediately.
+//!
+//! With `heartbeat_answer = "at_once"`, a follower responds to heartbeats regardless of pending log
+//! writes. The response guarantees nothing about the log, only that the sender knows the term, so
+//! only the term must be durable.
 
 use host::{Host, Mono};
 use raft::eraftpb::{Message, MessageType};
@@ -20,12 +24,12 @@ use super::Group;
 use crate::config::{HeartbeatAnswer, VoteRequest};
 use crate::event::RaftEvent;
 
-/// A request for votes whose sender's own vote is not durable.
+/// The state of a vote request that was sent before the candidate's own vote was durable.
 #[derive(Default)]
 pub(super) struct Asking {
-    /// The Ready that carries the vote, and its term.
+    /// The number of the Ready that carries the candidate's own vote, and the vote's term.
     vote: Option<(u64, u64)>,
-    /// Answers that came too soon.
+    /// Responses that arrived before the candidate's own vote was durable.
     held: Vec<Message>,
 }
 
@@ -36,32 +40,34 @@ impl Asking {
 }
 
 impl Group {
-    /// Whether the requests for votes among these messages of a Ready leave before it is durable.
+    /// Returns whether the vote requests among the `messages` of Ready `number` are sent before it
+    /// is durable. If so, starts buffering their responses.
     pub(crate) fn asks_at_once(&mut self, number: u64, messages: &[Message]) -> bool {
         if self.config.vote_request == VoteRequest::Durable {
             return false;
         }
         let requests = |m: &&Message| m.get_msg_type() == MessageType::MsgRequestVote;
         let Some(request) = messages.iter().find(requests) else { return false };
-        // What answers an earlier request is of an earlier term.
+        // Responses to an earlier request belong to an earlier term, so discard them.
         self.asking = Asking { vote: Some((number, request.term)), held: Vec::new() };
         true
     }
 
-    /// Whether answers to heartbeats need not wait for the disk.
+    /// Returns whether heartbeat responses can be sent without waiting for the disk.
     pub(crate) fn answers_at_once(&self) -> bool {
         self.config.heartbeat_answer == HeartbeatAnswer::AtOnce
             && self.durable_term == self.raw.store().hard().term
     }
 
-    /// Something is durable; if nothing else is on its way, so is the term.
+    /// Called after a write completes. Records the term as durable if no other write is pending.
     pub(crate) fn term_durable(&mut self) {
         if self.outstanding == 0 {
             self.durable_term = self.raw.store().hard().term;
         }
     }
 
-    /// Whether the message answers a request that went ahead of the own vote; then it is kept.
+    /// Buffers the message if it responds to an early vote request. Returns true if it was
+    /// buffered.
     pub(super) fn holds(&mut self, message: &Message) -> bool {
         let answers = message.get_msg_type() == MessageType::MsgRequestVoteResponse
             && self.asking.vote.is_some_and(|(_, term)| term == message.term);
@@ -71,7 +77,8 @@ impl Group {
         answers
     }
 
-    /// A Ready is durable: if it held the own vote, what was held counts now.
+    /// Called when Ready `number` is durable. If it carried this node's own vote, processes the
+    /// buffered responses.
     pub(crate) fn vote_durable(&mut self, host: &Host, now: Mono, number: u64) {
         let Some((_, term)) = self.asking.vote.filter(|(ready, _)| *ready == number) else {
             return;

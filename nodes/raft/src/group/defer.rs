@@ -5,14 +5,15 @@
 //! notice. If it needs the stale node's vote, each of its requests finds that the stale node has
 //! already voted for itself in that term, and only luck ends the race.
 //!
-//! So a node without a leader defers to a candidate that is not among its voters and has a longer log.
-//! It stops its election timer for one upper election timeout, which is enough for the candidate to
-//! learn the term from the rejection and ask again. Meanwhile it ignores candidates with shorter logs,
-//! which would raise the term too.
+//! So a node without a leader defers to a candidate that is not among its voters and has a longer
+//! log. It stops its election timer for one maximum election timeout, which is enough for the
+//! candidate to learn the term from the rejection and retry. Meanwhile it ignores candidates with
+//! shorter logs, which would raise the term too.
 //!
-//! This only delays timers and drops messages, so it cannot affect safety. A node defers at most once
-//! per term, so a candidate that never hears the answer cannot keep it from campaigning. Section 4.2.3
-//! of Ongaro's dissertation describes the opposite case, in which a removed server disrupts a leader.
+//! This only delays timers and drops messages, so it cannot affect safety. A node defers at most
+//! once per term, so a candidate that never receives the response cannot keep it from campaigning.
+//! Section 4.2.3 of Ongaro's dissertation describes the opposite case, in which a removed server
+//! disrupts a leader.
 
 use host::Mono;
 use raft::eraftpb::{Message, MessageType};
@@ -22,7 +23,7 @@ use super::Group;
 /// The most recent time that this node deferred to a candidate.
 #[derive(Clone, Copy)]
 pub(super) struct Deferral {
-    /// This node's term at that time. A new term ends the deferral.
+    /// This node's term when the deferral started. A new term ends the deferral.
     term: u64,
     until: Mono,
     /// The term and index of the candidate's last entry.
@@ -40,7 +41,8 @@ impl Group {
         self.deferral_in_force(now).is_some()
     }
 
-    /// Whether the message asks for the vote that this node is keeping for a candidate with a longer log.
+    /// Returns whether the message requests the vote that this node is reserving for a candidate
+    /// with a longer log.
     pub(super) fn competes_with_deferral(&self, now: Mono, message: &Message) -> bool {
         message.get_msg_type() == MessageType::MsgRequestVote
             && self

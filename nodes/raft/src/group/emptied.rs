@@ -1,15 +1,17 @@
-//! A host whose disk was emptied comes back under a leader that counts on what it acknowledged before.
-//! The `raft` crate holds that to be impossible: the follower panics at the first heartbeat, and the
-//! leader takes its rejections for stale ones. Here the follower, if its log is *empty*, rejects
-//! what it is counted on for, and the leader forgets what it believed of a peer with an empty log
-//! and begins again with it, by log or by snapshot. Less can only be too careful: a commit that was
-//! made stays made.
+//! Handles a host that rejoins with a wiped disk while the leader still relies on its earlier
+//! acknowledgements. raft-rs assumes that this cannot happen: the follower panics on the first
+//! heartbeat, and the leader treats its rejections as stale. Here a follower with an *empty* log
+//! rejects the heartbeat's commit index. The leader then resets its progress for that peer and
+//! replicates again, from the log or a snapshot. Lowering a match index is safe, because committed
+//! entries stay committed.
 //!
-//! A log that is short but not empty is no such host but a broken promise, and still a panic; unless
-//! entries are acknowledged before they are durable, for then a power loss shortens logs as well. What
-//! this cannot give back is what an emptied disk has forgotten: its vote, and entries that a majority
-//! held only with it. Until the host has caught up the cluster is one failure weaker than its size
-//! says, and an operator empties one disk at a time.
+//! A log that is short but not empty means that acknowledged entries were lost, and still causes a
+//! panic. The exception is when entries are acknowledged before they are durable, because a power
+//! loss can then shorten logs too.
+//!
+//! This cannot restore the wiped host's vote, or entries that were on a majority only with that
+//! host. Until it has caught up, the cluster tolerates one failure fewer, so operators should wipe
+//! one disk at a time.
 
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
@@ -17,8 +19,8 @@ use raft::eraftpb::{Message, MessageType};
 use super::Group;
 
 impl Group {
-    /// The rejection to send for a heartbeat that counts on entries which an emptied disk lost; the
-    /// heartbeat then counts on none.
+    /// If a heartbeat commits entries that this node has lost, clears its commit index and returns
+    /// the rejection to send.
     pub(super) fn disowns(&self, message: &mut Message) -> Option<Message> {
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         let raft = &self.raw.raft;
@@ -38,8 +40,8 @@ impl Group {
         Some(answer)
     }
 
-    /// A leader's belief in a peer ends when the peer says that its log is empty, or shorter where it
-    /// may be. A rejection that is merely old costs a probe.
+    /// Resets the leader's progress for a peer that reports an empty log, or a shortened log when
+    /// `ack_waits_flush` is off. A stale rejection costs only a probe.
     pub(super) fn forgets(&mut self, message: &Message) {
         let is_answer = message.get_msg_type() == MessageType::MsgAppendResponse;
         let last = message.reject_hint;

@@ -1,15 +1,16 @@
-//! A leader whose disk hangs. It goes on sending heartbeats and a majority commits without it, yet it can
-//! answer nobody: it may not apply what its own disk lacks. So it lets another lead, once a majority has
-//! had on its disks for `disk_patience` what this disk lacks, and this disk has written nothing more
-//! meanwhile. That majority can elect without it.
+//! Handles a leader with a stalled disk. It keeps sending heartbeats and a majority commits without
+//! it, but it cannot respond to clients, because it may not apply entries that are missing from its
+//! own disk. It therefore gives up leadership once a majority has stored such entries for
+//! `disk_patience` and its own disk has made no progress in that time. That majority can elect a
+//! leader without it.
 //!
-//! It first hands leadership over, as an operator would. If that comes to nothing, for the successor may
-//! hang as well, it steps down and is silent, and whoever can write is elected.
+//! It first tries a leadership transfer, as an operator would. If that fails (the target may be
+//! stalled too), it steps down and stays silent, and a node with a working disk is elected.
 //!
-//! A slow disk makes nobody give up as long as no single write or sync takes longer than the patience, and
-//! neither does one that hangs where nobody could take over: an only voter, one of two, one whose peers are
-//! silent or hang as well. A leader that stood still itself knows nothing of its disk yet, and begins to
-//! count anew.
+//! A slow disk does not trigger this as long as no single write or fsync exceeds `disk_patience`.
+//! Nor does a stall when no other node could take over: with a sole voter, with two voters, or when
+//! the peers are unresponsive or stalled too. If the leader itself was paused, it has no
+//! information about its disk and restarts the timer.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use super::Group;
 use crate::answer::Answer;
 use crate::event::RaftEvent;
 
-/// What a leader's disk lacks while a majority has it.
+/// Detects that a leader's disk is stalled behind the commit index.
 pub(super) struct Hangs {
     patience: Duration,
     lacks: Option<Lacks>,
@@ -27,26 +28,26 @@ pub(super) struct Hangs {
 
 #[derive(Clone, Copy)]
 struct Lacks {
-    /// The last entry that the disk has.
+    /// The last persisted index.
     persisted: u64,
     since: Mono,
-    /// When this was looked at last.
+    /// The time of the last check.
     seen: Mono,
-    /// Leadership was to be handed over.
+    /// Whether a leadership transfer was started because of this stall.
     told: bool,
 }
 
 impl Hangs {
-    /// A disk hangs that has written nothing for so long.
+    /// Creates a detector that reports a stall after `timeout` without progress.
     pub(super) fn new(patience: Duration) -> Hangs {
         Hangs { patience, lacks: None }
     }
 
-    /// For how long the disk has had no more than `persisted`, if that is too long.
+    /// Returns the lag if the disk has been stuck at index `persisted` for at least the timeout.
     fn too_long(&mut self, persisted: u64, now: Mono, beat: Duration) -> Option<Lacks> {
         let fresh = Lacks { persisted, since: now, seen: now, told: false };
         let lacks = self.lacks.get_or_insert(fresh);
-        // A leader looks at least as often as it sends heartbeats.
+        // A running leader checks at least once per heartbeat interval.
         let stood_still = now.since(lacks.seen) > beat * 2;
         if lacks.persisted != persisted || stood_still {
             *lacks = Lacks { persisted, since: now, seen: now, told: false };
@@ -57,7 +58,8 @@ impl Hangs {
 }
 
 impl Group {
-    /// Gives leadership up if the disk hangs and others can go on without it. True if that made work.
+    /// Gives up leadership if the disk is stalled and the other nodes can continue without it.
+    /// Returns true if there is work to process.
     pub(crate) fn watch_disk(&mut self, host: &Host, now: Mono) -> bool {
         let log = &self.raw.raft.raft_log;
         let persisted = log.persisted;
@@ -76,19 +78,19 @@ impl Group {
             self.step_down(host);
             return true;
         }
-        // Nobody is known to be there just after a look at the quorum, until the next answer.
+        // Right after a quorum check, no peer is marked active until its next response.
         let Some(to) = self.best_voter() else { return false };
         self.hangs.lacks = Some(Lacks { told: true, ..lacks });
         let hangs_ns = host::unit::nanos(now.since(lacks.since));
         host.emit(RaftEvent::DiskHangs { group: self.id, persisted, committed, hangs_ns });
         self.hand_over(host, to, Answer::new(|_| {}));
-        // Nothing that waits here can be applied here for as long as that lasts.
+        // Pending requests cannot be applied on this node while the disk is stalled.
         self.lets_go();
         true
     }
 
-    /// It leads no more. If that is for its disk, readers that it admitted while it handed leadership over
-    /// would wait for that disk.
+    /// Called after losing leadership. If a disk stall was the cause, fails the reads admitted
+    /// during the transfer, which would otherwise wait for the disk.
     pub(super) fn leaves_disk(&mut self) {
         let persisted = self.raw.raft.raft_log.persisted;
         if self.hangs.lacks.is_some_and(|lacks| lacks.told && lacks.persisted == persisted) {
@@ -102,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_hangs_that_writes_nothing_while_its_leader_runs() {
+    fn stall_is_detected_only_without_progress_while_the_leader_runs() {
         const BEAT: Duration = Duration::from_millis(50);
         let mut hangs = Hangs::new(Duration::from_millis(300));
         let mut looks = |persisted: u64, from: u64, until: u64| {
@@ -110,10 +112,10 @@ mod tests {
             (from..=until).step_by(50).find(at)
         };
         assert_eq!(looks(7, 1_000, 2_000), Some(1_300));
-        // It writes on, however slowly.
+        // The disk is slow but makes progress.
         assert_eq!(looks(8, 2_050, 2_300), None);
         assert_eq!(looks(9, 2_350, 2_600), None);
-        // Nobody looked for a while.
+        // The leader was paused, so the timer restarts.
         assert_eq!(looks(9, 9_000, 9_250), None);
         assert_eq!(looks(9, 9_300, 9_400), Some(9_300));
     }

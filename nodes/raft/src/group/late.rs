@@ -1,10 +1,11 @@
-//! With `append_timeout`: a leader that hears nothing of entries for so long sends them again. The library
-//! never does: it trusts the connection, and a follower that is slow with its disk answers when it can.
-//! Systems whose leaders wait for the answer to each request cannot tell slow from lost; their followers
-//! then receive what they have already, which they state as `append_repeated`.
+//! Implements `append_timeout`: a leader resends entries that are not acknowledged within the
+//! timeout. raft-rs never does this. It trusts the connection and lets a follower with a slow disk
+//! respond when it can. Systems whose leaders wait for a response to each request cannot
+//! distinguish slow from lost, so their followers receive duplicates. Followers report those as
+//! `append_repeated`.
 //!
-//! What is sent again is what is not acknowledged, when the follower next answers a heartbeat, and then no
-//! sooner than after the same time. Source: JRaft's `Replicator`, whose requests time out after half an
+//! The unacknowledged entries are resent when the follower next responds to a heartbeat, and then
+//! at most once per timeout. Source: JRaft's `Replicator`, whose requests time out after half an
 //! election timeout.
 
 use std::collections::BTreeMap;
@@ -16,30 +17,30 @@ use raft::eraftpb::Message;
 
 use super::Group;
 
-/// How long each follower has not acknowledged what it was sent.
+/// Tracks how long each follower has left entries unacknowledged.
 pub(super) struct Late {
     after: Duration,
-    /// By follower: what it has acknowledged, and since when that is all.
+    /// Per follower: its match index, and the time since which that has not advanced.
     since: BTreeMap<u64, (u64, Mono)>,
-    /// By follower: the entry from which on it was last sent something again, and when.
+    /// Per follower: the first index and the time of the last resend.
     again: BTreeMap<u64, (u64, Mono)>,
 }
 
 impl Late {
-    /// Entries are sent again after so long; never if that is nothing.
+    /// Creates a tracker that resends entries after `timeout`, or never if it is zero.
     pub(super) fn new(after: Duration) -> Late {
         Late { after, since: BTreeMap::new(), again: BTreeMap::new() }
     }
 
-    /// Whether leaders give up on answers.
+    /// Returns whether `append_timeout` is set.
     pub(super) fn is_given_up(&self) -> bool {
         !self.after.is_zero()
     }
 }
 
 impl Group {
-    /// Whether entries leave for a follower that was sent the same only just now. The library repeats
-    /// them with every answer to a heartbeat.
+    /// Returns whether the message resends entries that the follower was sent within the timeout.
+    /// raft-rs repeats them on every heartbeat response.
     pub(crate) fn repeats_too_soon(&mut self, message: &Message, now: Mono) -> bool {
         let after = self.late.after;
         let Some(first) = message.entries.first().filter(|_| !after.is_zero()) else {
@@ -58,7 +59,8 @@ impl Group {
         false
     }
 
-    /// Gives up on answers that are late.
+    /// Reports followers with overdue acknowledgements as unreachable, so that raft-rs resends
+    /// their entries.
     pub(crate) fn sends_again(&mut self, now: Mono) {
         if self.late.after.is_zero() || !self.is_leader() {
             return;

@@ -1,16 +1,15 @@
-//! Changes of who belongs to the group, as one node carries them out. Every node switches to a
-//! configuration when the entry that says so is committed. The leader leads a change through its
-//! steps, one change at a time: new voters become learners first if that was asked for, then the
-//! group enters a joint configuration, then it leaves it. Whoever leads a group that is joint makes
-//! it leave, whether or not it began the change.
+//! Membership changes on one node. Every node switches to a configuration when its entry is
+//! committed. The leader runs one change at a time: new voters first become learners if that was
+//! requested, then the group enters a joint configuration, then it leaves it. Any leader of a group
+//! in a joint configuration completes the change, even if it did not start it.
 //!
-//! A leader that is to be no voter hands over before it leaves the joint configuration; if that
-//! comes to nothing it leaves all the same, tells the best of those who stay to campaign, and steps
-//! down. A node that was removed and does not know it goes on to campaign: who hears a leader gives
-//! it no answer, so it hinders nobody.
+//! A leader that is being removed from the voters transfers leadership before leaving the joint
+//! configuration. If the transfer fails, it leaves anyway, sends `MsgTimeoutNow` to the most
+//! up-to-date remaining voter, and steps down. A removed node that is unaware of its removal keeps
+//! campaigning, but nodes in contact with a leader ignore it.
 //!
-//! Left out: abandoning a change once the joint configuration is in the log; it is gone through
-//! with, by this leader or the next.
+//! Not supported: aborting a change once the joint configuration is in the log. The current or next
+//! leader completes it.
 
 use host::{Host, Mono};
 use raft::eraftpb::{
@@ -23,13 +22,13 @@ use crate::answer::Answer;
 use crate::event::RaftEvent;
 use crate::members::{Changed, Membership, Refusal, Target, bits, enter, is_change, leave, read};
 
-/// Where somebody waits for a change.
+/// The callback of a membership change.
 pub(crate) type ChangeReply = Answer<Changed>;
 
-/// Upper election timeouts that a new voter has to catch up.
+/// The time that a new voter has to catch up, in maximum election timeouts.
 const PATIENCE: u32 = 20;
 
-/// A change under way at the leader that was asked for it.
+/// A membership change in progress at the leader that received the request.
 pub(super) struct Change {
     target: Target,
     stage: Stage,
@@ -44,23 +43,23 @@ impl Change {
 
 #[derive(Clone, Copy)]
 enum Stage {
-    /// The new voters are learners, or will be; they need the log up to `goal`.
+    /// The new voters are, or are becoming, learners. They must replicate the log up to `goal`.
     Learning { goal: u64, until: Mono },
-    /// The group enters the joint configuration of the target, or leaves it.
+    /// The group is entering or leaving the joint configuration for the target.
     Switching,
 }
 
-/// How a leader that is to be no voter prepares to leave a joint configuration.
+/// The progress of the leadership transfer that a leader attempts before it leaves the voters.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Farewell {
-    /// It hands over once the others have had the time to switch as well.
+    /// The transfer starts at this time, so that the other nodes can switch configuration first.
     From(Mono),
-    /// It has tried to.
+    /// The transfer has been attempted.
     Tried,
 }
 
 impl Group {
-    /// Begins a change of members.
+    /// Starts a membership change.
     pub(crate) fn change(
         &mut self,
         host: &Host,
@@ -68,7 +67,7 @@ impl Group {
         (target, known): (Target, &[u64]),
         reply: ChangeReply,
     ) {
-        // What was proposed before lies before it in the log.
+        // Append earlier proposals first, so that they precede the change in the log.
         self.propose(host);
         if !self.is_leader() {
             return reply.give(Err(ProposeError::NotLeader { leader: self.leader() }));
@@ -83,7 +82,7 @@ impl Group {
             if self.change.is_some() || self.membership.is_joint() {
                 return reply.give(refuse(Refusal::Pending));
             }
-            // A change of an earlier leader may lie in the log, and nobody knows its end yet.
+            // The log may contain an earlier leader's change whose outcome is not known yet.
             if !self.raw.raft.commit_to_current_term() || self.raw.raft.has_pending_conf() {
                 return reply.give(Err(ProposeError::Dropped));
             }
@@ -92,7 +91,8 @@ impl Group {
         self.begin(host, now, target, reply);
     }
 
-    /// Who asks for the very change that is under way waits for its end; anybody else is given back.
+    /// Attaches `reply` to the change in progress if that has the same target. Otherwise returns
+    /// `reply`.
     fn joins(&mut self, target: &Target, reply: ChangeReply) -> Option<ChangeReply> {
         let Membership { voters, learners, .. } = &self.membership;
         if self.change.is_none()
@@ -133,7 +133,8 @@ impl Group {
         }
     }
 
-    /// Proposes to enter the joint configuration of a target. False if the log does not take it.
+    /// Proposes entering the joint configuration for `target`. Returns false if Raft rejects the
+    /// proposal.
     fn enter(&mut self, host: &Host, target: &Target) -> bool {
         let entry = enter(&self.membership, target);
         self.append_change(host, entry)
@@ -152,7 +153,7 @@ impl Group {
         taken
     }
 
-    /// Goes on with a change, and with leaving a joint configuration, as far as that can be done now.
+    /// Advances the change in progress, or leaves a joint configuration, if that is possible now.
     pub(crate) fn pursue(&mut self, host: &Host, now: Mono) {
         if self.change.is_none() && !self.membership.is_joint() {
             return;
@@ -187,7 +188,8 @@ impl Group {
         }
     }
 
-    /// Leaves a joint configuration, once a leader that is to be no voter has tried to hand over.
+    /// Proposes leaving the joint configuration. A leader that is being removed from the voters
+    /// first attempts a transfer.
     fn leave(&mut self, host: &Host, now: Mono) {
         if !self.membership.voters.contains(&self.raw.raft.id) {
             match self.farewell {
@@ -208,7 +210,8 @@ impl Group {
         self.append_change(host, leave());
     }
 
-    /// The other voter that has most of the log, by this leader's knowledge; of equals the first.
+    /// Returns the recently active voter with the highest match index, excluding this node. Ties go
+    /// to the first.
     pub(super) fn best_voter(&self) -> Option<u64> {
         let me = self.raw.raft.id;
         let prs = self.raw.raft.prs();
@@ -217,8 +220,8 @@ impl Group {
         active.rev().max_by_key(|id| prs.get(*id).map_or(0, |p| p.matched))
     }
 
-    /// Switches as committed entries say. Yields who belongs to the group from there on, if that
-    /// changed.
+    /// Applies the configuration changes among committed entries. Returns the new configuration, if
+    /// it changed.
     pub(crate) fn committed_changes(
         &mut self,
         host: &Host,
@@ -234,7 +237,8 @@ impl Group {
         last
     }
 
-    /// States changes that enter the log here. Planted: goes by them at once.
+    /// Emits `ConfigAppended` for newly appended changes. With the injected bug
+    /// `config_applied_when_appended`, also applies them immediately.
     pub(crate) fn appended_changes(&mut self, host: &Host, changes: &[Entry]) {
         for entry in changes {
             let group = self.id;
@@ -247,8 +251,8 @@ impl Group {
         }
     }
 
-    /// Goes by the configuration that an entry leads to. One that does not fit the present
-    /// configuration is void, on every node alike.
+    /// Applies a configuration change entry. Every node ignores an entry that is invalid for the
+    /// current configuration.
     fn switch(&mut self, host: &Host, entry: &Entry) -> Option<ConfState> {
         let change = read(entry)?;
         if self.clings(&change) {
@@ -264,7 +268,8 @@ impl Group {
         };
         let membership = Membership::new(entry.index, &conf);
         self.farewell = None;
-        // Before a leader steps down over it, for whoever asked has got what was asked for.
+        // Respond before the leader steps down because of this change, since the request has
+        // succeeded.
         if let Some(change) = self.change.take_if(|c| membership.is(&c.target)) {
             change.end(Changed::Done { index: membership.index });
         }
@@ -272,14 +277,15 @@ impl Group {
         let belonged = self.membership.belongs(me);
         self.follow(host, membership);
         if belonged && !self.membership.belongs(me) {
-            // Nobody tells this node any more what becomes of the log.
+            // A removed node receives no more log updates, so it cannot learn the outcome of
+            // pending requests.
             self.lets_go();
         }
         Some(conf)
     }
 
-    /// Planted: whether a voter other than the leader goes on as if a change that removes it were
-    /// not there.
+    /// Injected bug `removed_still_votes`: returns whether this node, a voter other than the
+    /// leader, ignores a change that removes it.
     fn clings(&self, change: &ConfChangeV2) -> bool {
         let me = self.raw.raft.id;
         let removes = |step: &ConfChangeSingle| {
@@ -289,7 +295,7 @@ impl Group {
         self.plants.removed_still_votes && voter && change.changes.iter().any(removes)
     }
 
-    /// Goes by this configuration from now on.
+    /// Switches to `membership`, and updates the lease and leadership accordingly.
     pub(crate) fn follow(&mut self, host: &Host, membership: Membership) {
         let group = self.id;
         let index = membership.index;
@@ -312,7 +318,7 @@ impl Group {
         }
     }
 
-    /// Leads no more, for it is no voter. Another is told to campaign.
+    /// Steps down because this node is no longer a voter, and sends `MsgTimeoutNow` to a successor.
     fn leaves(&mut self, host: &Host) {
         let id = self.raw.raft.id;
         let term = self.raw.raft.term;
@@ -325,7 +331,7 @@ impl Group {
         self.step_down(host);
     }
 
-    /// Leads no more, and knows of nobody who does.
+    /// Becomes a follower with no known leader.
     pub(super) fn step_down(&mut self, host: &Host) {
         let term = self.raw.raft.term;
         self.give_up_lease(host, term);
@@ -333,10 +339,10 @@ impl Group {
         self.observe(host, false);
     }
 
-    /// Whether this is a request for a vote from a host that by this node's knowledge does not belong
-    /// to the group, while there is a leader: it was removed and has not heard of it. Without a
-    /// leader it is answered, for it may know more than this node does. A learner that asks for
-    /// votes has not heard of that either, but the leader needs it to come to one term with it.
+    /// Returns whether the message is a vote request from a non-member while there is a leader.
+    /// Such a sender was removed and is unaware of it. Without a leader the request is processed,
+    /// because the sender may have a newer configuration. A learner that requests votes is also out
+    /// of date, but is not ignored, because it and the leader must converge on one term.
     pub(super) fn is_stranger(&self, now: Mono, message: &Message) -> bool {
         use MessageType::{MsgRequestPreVote, MsgRequestVote};
         let asks = matches!(message.get_msg_type(), MsgRequestVote | MsgRequestPreVote);
@@ -348,10 +354,11 @@ impl Group {
         self.is_leader() || hears
     }
 
-    /// The answer to a leader or a candidate of an earlier term that would never hear of a later one: this
-    /// node may not campaign, or does not ask the other for its vote, because it does not know how members
-    /// have changed. raft-rs answers leaders only with `check_quorum` or `pre_vote`, and no candidate: its
-    /// terms would follow for ever on those that others count up here.
+    /// Returns a response that carries this node's term to a leader or candidate of an earlier term
+    /// that would otherwise never learn it. That happens when this node cannot campaign, or does
+    /// not request the sender's vote because it missed a membership change. raft-rs responds to
+    /// stale leaders only with `check_quorum` or `pre_vote`, and never to stale candidates, whose
+    /// terms would trail this node's forever.
     pub(super) fn protests(&self, message: &Message) -> Option<Message> {
         use MessageType::{
             MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgRequestVote, MsgRequestVoteResponse,
@@ -376,8 +383,8 @@ impl Group {
 }
 
 impl Group {
-    /// Planted: the requests for a vote that go to learners as well, whenever one goes to the first of
-    /// the other voters.
+    /// Injected bug `learner_counts`: returns a copy of a vote request for each learner, if the
+    /// request is addressed to the first of the other voters.
     pub(crate) fn asks_learners(&self, message: &Message) -> Vec<Message> {
         use MessageType::{MsgRequestPreVote, MsgRequestVote};
         if !self.plants.learner_counts {
@@ -393,7 +400,8 @@ impl Group {
         learners.map(|id| Message { to: *id, ..message.clone() }).collect()
     }
 
-    /// Planted: a learner's vote comes from a voter that has not answered.
+    /// Injected bug `learner_counts`: attributes a learner's vote to a voter that has not
+    /// responded.
     pub(super) fn counts_learner(&self, message: &mut Message) {
         use MessageType::{MsgRequestPreVoteResponse, MsgRequestVoteResponse};
         let votes =

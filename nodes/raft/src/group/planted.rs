@@ -1,10 +1,11 @@
-//! Mistakes of a consensus that is written from the paper, made around a library that does not make
-//! them: what arrives is bent before the library sees it, and what the library concluded is bent
-//! afterwards. Each is off unless it is planted, and each is one that somebody made; where no
-//! project is named it is from the Raft paper's list of rules and the "Students' Guide to Raft"
-//! (Gjengset 2016), which says which of them are forgotten.
+//! Injected bugs typical of Raft implementations written from the paper. raft-rs does not have
+//! them, so they are emulated by altering messages before it sees them and altering its state
+//! afterwards. Each is off unless injected, and each is a mistake that has been made in practice.
+//! Where no project is named, the source is the Raft paper's list of rules and the "Students' Guide
+//! to Raft" (Gjengset 2016), which describes the rules that are often forgotten.
 //!
-//! Mistakes at other spots of the driver (syncs, snapshots, reads, boot) stand where they are made.
+//! Bugs in other parts of the driver (fsync, snapshots, reads, startup) are injected in the code
+//! that they affect.
 
 use host::Mono;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -13,7 +14,7 @@ use raft::{GetEntriesContext, StateRole};
 use super::Group;
 
 impl Group {
-    /// A message arrives. True if it is taken for nothing.
+    /// Applies injected bugs to an incoming message. Returns true if the message must be dropped.
     pub(super) fn mistakes(&mut self, message: &mut Message) -> bool {
         use MessageType::{
             MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgRequestPreVote, MsgRequestVote,
@@ -28,7 +29,8 @@ impl Group {
             }
             MsgAppendResponse => {
                 let current = self.is_leader() && message.term == self.raw.raft.term;
-                // Without going back by one and trying again nobody who lags is ever found.
+                // A leader that does not back up and retry never finds a lagging follower's match
+                // index.
                 return self.plants.rejection_ignored && current && message.reject;
             }
             _ => {}
@@ -40,18 +42,20 @@ impl Group {
         let real = message.get_msg_type() == MessageType::MsgRequestVote;
         let raft = &mut self.raw.raft;
         if real && self.plants.candidate_votes_again {
-            // Who keeps "voted for" in the answer to requests only has not voted for itself.
+            // An implementation that sets `votedFor` only when handling requests does not record
+            // its own vote.
             if message.term == raft.term && raft.state == StateRole::Candidate {
                 raft.vote = 0;
             }
         }
         if self.plants.vote_for_stale_log {
-            // The election restriction of section 5.4.1 left out.
+            // Omits the election restriction of section 5.4.1.
             message.log_term = u64::MAX;
         }
         let leaderless = raft.leader_id == 0 || raft.election_elapsed >= raft.election_timeout();
         if real && self.plants.vote_outlives_term && message.term > raft.term && leaderless {
-            // "If the term is greater: set it and become follower", and the vote stays.
+            // Follows "if the term is greater, set it and become follower", but does not clear the
+            // vote.
             let vote = raft.vote;
             raft.become_follower(message.term, 0);
             raft.vote = vote;
@@ -63,7 +67,8 @@ impl Group {
         if self.plants.refusal_counts_as_vote && message.term == raft.term {
             message.reject = false;
         }
-        // The answer says for which term it is; who compares nothing counts it for this one.
+        // An implementation that ignores the response's term counts an old vote for the current
+        // term.
         let stale = message.term < raft.term && raft.state == StateRole::Candidate;
         if self.plants.stale_grant_counts && stale && !message.reject {
             message.term = raft.term;
@@ -72,7 +77,7 @@ impl Group {
 
     fn mistakes_append(&mut self, message: &mut Message) {
         let log = &self.raw.raft.raft_log;
-        // That there is an entry before the new ones is not that it is the same entry.
+        // Checks that the preceding entry exists, but not that its term matches.
         if self.plants.append_without_match
             && message.index > log.committed
             && let Ok(term) = log.term(message.index)
@@ -82,7 +87,8 @@ impl Group {
         }
     }
 
-    /// The library has taken a message with this commit index, or this refusal.
+    /// Applies injected commit index bugs after raft-rs has processed a message with the given
+    /// type, commit index and reject flag.
     pub(super) fn concludes(
         &mut self,
         from: u64,
@@ -92,7 +98,8 @@ impl Group {
         let raft = &mut self.raw.raft;
         let orders = matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat);
         if self.plants.commit_goes_back && orders && (raft.term, raft.leader_id) == (term, from) {
-            // A new leader knows less; Kafka's high watermark went back this way before KIP-207.
+            // A new leader may have a lower commit index. Kafka's high watermark regressed this way
+            // before KIP-207.
             let log = &mut raft.raft_log;
             let least = log.applied.max(log.first_index() - 1);
             log.committed = log.committed.min(commit.max(least));
@@ -101,13 +108,14 @@ impl Group {
             return;
         }
         if self.plants.quorum_too_small {
-            // n / 2 is a majority only of the others, with oneself counted besides.
+            // n / 2 copies are a majority only if the leader is counted in addition to them.
             let voters = self.raw.store().conf().voters.clone();
             self.commits_copies(&voters, voters.len() / 2);
         }
     }
 
-    /// Commits what so many of these members hold.
+    /// Commits the highest index that `copies` of the `voters` have, if it is from the current
+    /// term.
     fn commits_copies(&mut self, voters: &[u64], copies: usize) {
         let raft = &mut self.raw.raft;
         let matched = |id: &u64| raft.prs().get(*id).map_or(0, |p| p.matched);
@@ -120,9 +128,9 @@ impl Group {
         }
     }
 
-    /// Leadership begins. In other consensus algorithms a new leader that sends on what it found must do
-    /// so under its own number, as the Raft paper says at the end of section 5.4.2; whoever takes that over
-    /// overwrites entries of a log that must only grow while it leads.
+    /// Injected bug `old_entries_restamped`: a new leader rewrites uncommitted entries with its own
+    /// term. Other consensus algorithms require this (see the end of section 5.4.2 of the Raft
+    /// paper). In Raft it overwrites entries in a leader's log, which must be append-only.
     pub(super) fn restamps(&mut self) {
         let raft = &mut self.raw.raft;
         let me = raft.id;
@@ -132,13 +140,13 @@ impl Group {
             return;
         }
         let found = raft.raft_log.entries(known + 1, None, GetEntriesContext::empty(false));
-        let mut entries = found.expect("what is not committed is held");
+        let mut entries = found.expect("uncommitted entries are in the log");
         if entries.iter().all(|entry| entry.term == term) {
             return;
         }
         entries.iter_mut().for_each(|entry| entry.term = term);
         raft.raft_log.append(&entries);
-        // They are not on the disk, and what leaves now follows them.
+        // The rewritten entries are not durable, and queued appends must refer to their new term.
         raft.raft_log.persisted = raft.raft_log.persisted.min(known);
         if let Some(own) = raft.mut_prs().get_mut(me) {
             (own.matched, own.next_idx) = (known, known + 1);
@@ -149,8 +157,9 @@ impl Group {
         }
     }
 
-    /// A message leaves: a heartbeat's commit index is bounded by what the follower is known to hold,
-    /// which etcd's comment on `sendHeartbeat` explains with capitals.
+    /// Injected bug `heartbeat_commit_unchecked`: sends the leader's full commit index in a
+    /// heartbeat. It must be capped at the follower's match index, as etcd's comment on
+    /// `sendHeartbeat` stresses.
     pub(crate) fn overstates(&self, message: &mut Message) {
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         if self.plants.heartbeat_commit_unchecked && is_heartbeat {
@@ -158,8 +167,9 @@ impl Group {
         }
     }
 
-    /// Whoever resets its timer at any request, and not only when it grants one, keeps the cluster
-    /// from electing anybody; here it is the timer of the promise.
+    /// Injected bug `request_renews_promise`: resets the lease promise timer on any vote request. A
+    /// node that resets its timer on every request, and not only when it grants a vote, can prevent
+    /// all elections.
     pub(super) fn renews(&mut self, now: Mono, message: &Message) {
         let asks = message.get_msg_type() == MessageType::MsgRequestVote;
         if self.plants.request_renews_promise && asks && self.promise.is_some() {
@@ -167,15 +177,17 @@ impl Group {
         }
     }
 
-    /// A timer that is armed when a follower campaigns, and never by a candidate.
+    /// Injected bug `candidate_waits_for_ever`: returns true for a candidate, whose election timer
+    /// then never fires again.
     pub(super) fn waits_for_ever(&self) -> bool {
         let campaigns =
             matches!(self.raw.raft.state, StateRole::Candidate | StateRole::PreCandidate);
         self.plants.candidate_waits_for_ever && campaigns
     }
 
-    /// What a leader that takes `entries()` of a Ready for `committed_entries()` applies: everything
-    /// that lies in its log. Others apply what is committed and was not yet applied.
+    /// Injected bug `uncommitted_applied`: returns the entries to apply. A leader confuses a
+    /// Ready's `entries()` with `committed_entries()` and applies its whole log. Other nodes apply
+    /// the committed entries that they have not applied yet.
     pub(crate) fn ahead(&mut self, committed: Vec<Entry>) -> Vec<Entry> {
         let store = self.raw.store();
         let next = self.handed.max(store.snapshot_mark().index) + 1;

@@ -1,11 +1,11 @@
-//! Reads: at the leader's commit index, once it is sure that it still leads, and once the state
-//! machine is there. It is sure because a quorum says so after the read came (a read index), or
-//! because it holds a lease (`lease`). Here too is what a lease means for messages: stamps on
-//! heartbeats, and the silence that a voter owes.
+//! Linearizable reads. A read is served at the leader's commit index, once leadership is confirmed
+//! and the state machine has reached that index. Leadership is confirmed either by a quorum after
+//! the read arrived (read index) or by a lease (see `lease`). This module also handles the lease's
+//! effect on messages: stamps on heartbeats, and vote requests that a voter must ignore.
 //!
-//! A leader that cannot learn whether it leads, cut off and without a check of its quorum, keeps
-//! nobody waiting: after the upper election timeout a reader is told to ask again, and raft-rs, which
-//! forgets nothing before the term ends, is not asked for ever more.
+//! A partitioned leader without `check_quorum` cannot confirm its leadership. It fails reads with
+//! `Dropped` after the maximum election timeout, so that callers can retry. It also limits its read
+//! index requests, because raft-rs retains them until the term ends.
 
 use host::{Host, Mono};
 use raft::eraftpb::{Message, MessageType};
@@ -17,11 +17,12 @@ use crate::event::RaftEvent;
 use crate::lease::Stamp;
 use crate::plants::Plants;
 
-/// Read indices that raft-rs is asked for before it has answered one of them.
+/// The maximum number of unconfirmed read index requests in raft-rs.
 const UNSETTLED_MAX: u64 = 256;
 
 impl Group {
-    /// Reads that had no answer yet must be asked of somebody else; proposals may still succeed.
+    /// Fails all unconfirmed reads with `NotLeader`. Pending proposals are kept, because they may
+    /// still succeed.
     pub(super) fn lead_no_more(&mut self, leader: u64) {
         let refused = || Err(ProposeError::NotLeader { leader });
         self.read_settled = self.read_count;
@@ -31,7 +32,7 @@ impl Group {
         }
     }
 
-    /// A reader came.
+    /// Queues a read, or fails it with `Dropped` if the leader is at capacity.
     pub(crate) fn add_reader(&mut self, now: Mono, reply: ReadReply) {
         if self.is_leader() && self.room() == 0 {
             return reply.give(Err(ProposeError::Dropped));
@@ -42,13 +43,13 @@ impl Group {
         self.reading.push(reply);
     }
 
-    /// Admits all readers that came, once this leader may: at once under its lease, else by asking
-    /// for a read index.
+    /// Processes the queued reads once this leader may serve them. Under a lease they are confirmed
+    /// immediately. Otherwise a read index is requested.
     ///
-    /// `now` was read after the readers were taken from the queue and before anything is decided:
-    /// that moment is where their reads lie in the order of things. If the lease held then, nobody
-    /// else led, so all that had been acknowledged anywhere was committed here; that this thread
-    /// may be held from there on, for longer than the lease lasts, takes nothing away.
+    /// `now` was read after the reads were dequeued and before any decision, and is their
+    /// linearization point. If the lease was valid then, there was no other leader, so every
+    /// acknowledged write was committed on this node. This remains true even if the thread is then
+    /// paused until after the lease expires.
     pub(crate) fn read(&mut self, host: &Host, now: Mono) {
         if self.reading.is_empty() && self.asked.is_empty() {
             return;
@@ -61,8 +62,8 @@ impl Group {
         if self.reading.is_empty() {
             return;
         }
-        // A majority has just elected this leader, so it looks as if nothing had to be asked. But it
-        // may not know yet what the one before it committed: TiKV's issue 6340.
+        // A newly elected leader may seem to need no confirmation, but it may not know yet what its
+        // predecessor committed. See TiKV issue 6340.
         let early = self.plants.read_before_own_term && !self.raw.raft.commit_to_current_term();
         if !early && !self.raw.raft.commit_to_current_term() {
             return;
@@ -89,8 +90,8 @@ impl Group {
         self.raw.read_index(number.to_le_bytes().to_vec());
     }
 
-    /// Readers that have waited too long for the leader to be sure of itself are told to ask again: for them
-    /// nothing was done.
+    /// Fails reads that have waited too long for leadership to be confirmed. They get `Dropped` and
+    /// can safely be retried.
     fn refuse_late(&mut self, now: Mono) {
         if self.plants.waiters_leaked {
             return;
@@ -98,7 +99,7 @@ impl Group {
         let patience = self.config.election_timeout.max;
         let late = |since: Mono| now.since(since) > patience;
         while self.asked.front().is_some_and(|(_, since, _)| late(*since)) {
-            let (_, _, replies) = self.asked.pop_front().expect("looked at above");
+            let (_, _, replies) = self.asked.pop_front().expect("checked by the loop condition");
             replies.into_iter().for_each(|reply| reply.give(Err(ProposeError::Dropped)));
         }
         if late(self.reading_since) {
@@ -106,29 +107,31 @@ impl Group {
         }
     }
 
-    /// The leader is still the leader: all reads asked for under that number may read at `index`.
+    /// Handles a confirmed read index. Reads with a request number up to the one in `context` can
+    /// be served at `index`.
     pub(crate) fn confirmed(&mut self, context: &[u8], index: u64) {
         let Ok(number) = context.try_into().map(u64::from_le_bytes) else { return };
         self.read_settled = self.read_settled.max(number);
         while self.asked.front().is_some_and(|(n, ..)| *n <= number) {
-            let (_, _, replies) = self.asked.pop_front().expect("looked at above");
+            let (_, _, replies) = self.asked.pop_front().expect("checked by the loop condition");
             self.behind.extend(replies.into_iter().map(|r: ReadReply| (index, r)));
         }
         self.release_reads();
     }
 
-    /// Whether a reader waits for the state machine.
+    /// Returns whether any read is waiting for the state machine.
     pub(crate) fn has_readers(&self) -> bool {
         !self.behind.is_empty()
     }
 
-    /// Everybody who waits learns that nobody here can say what will become of it.
+    /// Fails uncommitted proposals and confirmed reads with `Stopped` (outcome unknown).
     pub(crate) fn lets_go(&mut self) {
         self.drop_waiters();
         self.behind.clear();
     }
 
-    /// Lets readers go whose index the state machine has reached; proposers it has answered itself.
+    /// Completes the reads whose index has been applied. The apply task responds to proposers
+    /// itself.
     pub(crate) fn release_reads(&mut self) {
         self.release_applied();
         let applied = if self.plants.read_before_applied { u64::MAX } else { self.applied };
@@ -142,11 +145,12 @@ impl Group {
         }
     }
 
-    /// The clock of the lease: the one that goes on while the machine sleeps, unless a defect is planted.
+    /// Returns the time on the lease's clock, which keeps running while the host is suspended
+    /// unless a bug is injected.
     fn lease_clock(&self, host: &Host, now: Mono) -> Mono {
         match self.plants {
             Plants { lease_on_wall_clock: true, .. } => Mono(host.clock().wall().0),
-            // CLOCK_MONOTONIC, for which most libraries' "monotonic" stands on Linux.
+            // `CLOCK_MONOTONIC`, which most libraries use as their monotonic clock on Linux.
             Plants { lease_on_monotonic_clock: true, .. } => host.clock().awake(),
             _ => now,
         }
@@ -162,7 +166,7 @@ impl Group {
         held
     }
 
-    /// States the lease if it was taken or extended since it was stated last.
+    /// Emits `LeaseHeld` if the lease was acquired or extended since the last such event.
     fn state_lease(&mut self, host: &Host, now: Mono) {
         let clock = self.lease_clock(host, now);
         let Some(lease) = &self.lease else { return };
@@ -176,7 +180,7 @@ impl Group {
         }
     }
 
-    /// The lease of a term begins and ends with its leadership.
+    /// Resets the lease when this node becomes the leader, and releases it when leadership ends.
     pub(super) fn lease_follows(&mut self, host: &Host, was: StateRole, term: u64) {
         let leads = self.is_leader();
         if was == StateRole::Leader && !leads {
@@ -198,7 +202,7 @@ impl Group {
         }
     }
 
-    /// Puts the leader's stamp on a heartbeat that leaves.
+    /// Adds the leader's lease stamp to an outgoing heartbeat.
     pub(crate) fn stamp(&self, host: &Host, now: Mono, message: &mut Message) {
         if let Some(lease) = &self.lease
             && message.get_msg_type() == MessageType::MsgHeartbeat
@@ -207,10 +211,12 @@ impl Group {
         }
     }
 
-    /// Takes note of stamps on a message that arrived, and leaves what raft-rs should see of it.
+    /// Processes the lease stamp on an incoming message, and removes it where raft-rs must not see
+    /// it.
     pub(super) fn stamps(&mut self, host: &Host, now: Mono, message: &mut Message) {
         match message.get_msg_type() {
-            // It comes back with the answer, as a promise, unless this node does not make it.
+            // raft-rs echoes the stamp in its response, which makes the promise. Remove it if this
+            // node cannot make that promise.
             MessageType::MsgHeartbeat => {
                 let mut context = message.context.clone();
                 let Some(stamp) = Stamp::take(&mut context) else { return };
@@ -220,7 +226,8 @@ impl Group {
             }
             MessageType::MsgHeartbeatResponse => {
                 let Some(stamp) = Stamp::take(&mut message.context) else { return };
-                // A boot leads terms that no boot before it led, so this boot's clock read it.
+                // A node never leads the same term across restarts, so a stamp of this term came
+                // from this boot's clock.
                 if !self.is_leader() || message.term != self.raw.raft.term {
                     return;
                 }
@@ -235,8 +242,9 @@ impl Group {
         }
     }
 
-    /// Whether this is a request for a vote that a promise to a leader forbids to answer. A campaign
-    /// that the leader itself asked for is exempt, and one of an earlier term cannot win.
+    /// Returns whether the message is a vote request that this node must ignore because of its
+    /// lease promise. Campaigns for a leadership transfer are exempt, as are requests from earlier
+    /// terms, which cannot win.
     pub(super) fn owes_silence(&self, now: Mono, message: &Message) -> bool {
         use MessageType::{MsgRequestPreVote, MsgRequestVote};
         let Some(promise) = self.promise else { return false };

@@ -1,11 +1,12 @@
-//! With `timer_restarts = "vote_granted"`: an election timer that goes on where the Raft paper lets it
-//! go on. Figure 2 of the paper restarts it when a leader is heard, when a vote is granted and when an
-//! election begins; the library also does with every message of a later term, granted or not, and when
-//! a majority has refused. With equal logs that is nearly the same. Where logs differ, a candidate that
-//! cannot win holds up those that can, each time it asks. Messages from a node that is not a voter
-//! follow the paper under either setting.
+//! Implements `timer_restarts = "vote_granted"`: the election timer restarts only where the Raft
+//! paper restarts it. In figure 2, that is on a message from the leader, on granting a vote, and on
+//! starting an election. raft-rs also restarts it on every message with a later term, even if no
+//! vote is granted, and on rejection by a majority. With equal logs this makes little difference.
+//! When logs differ, each request from a candidate that cannot win delays the candidates that can.
+//! Messages from non-voters follow the paper under either setting.
 //!
-//! Source: figure 2 of the Raft paper; section 9.5 of Ongaro's dissertation on voters that refuse.
+//! Source: figure 2 of the Raft paper, and section 9.5 of Ongaro's dissertation on voters that
+//! reject a candidate.
 
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
@@ -13,21 +14,22 @@ use raft::eraftpb::{Message, MessageType};
 use super::Group;
 use crate::config::TimerRestarts;
 
-/// The timer as it stood before a message that may have no right to restart it.
+/// The election timer's state before a message that might wrongly restart it.
 pub(super) struct Timer {
     elapsed: usize,
     pinned: usize,
     role: StateRole,
-    /// Who gets a vote if the message asks for one: the candidate and its term.
+    /// The candidate and its term, if the message is a vote request.
     asks: Option<(u64, u64)>,
 }
 
 impl Group {
-    /// The timer, if it is to go on unless this message brings about what restarts it.
+    /// Saves the election timer if raft-rs might wrongly restart it for this message.
     pub(super) fn timer_before(&self, message: &Message) -> Option<Timer> {
         use MessageType::{MsgRequestVote, MsgRequestVoteResponse};
         let raft = &self.raw.raft;
-        // A removed member that does not know it campaigns forever, and would hold up every voter.
+        // A node that is unaware of its removal campaigns forever, and would otherwise delay every
+        // voter.
         let restarts = self.config.timer_restarts == TimerRestarts::NewTerm
             && self.membership.votes(message.from);
         if restarts || raft.state == StateRole::Leader {
@@ -43,7 +45,8 @@ impl Group {
         Some(Timer { elapsed, pinned: self.pinned, role, asks })
     }
 
-    /// Lets the timer go on, unless a vote was granted, the node leads, or a campaign began.
+    /// Restores the saved timer, unless the node granted the vote, became a candidate or became the
+    /// leader.
     pub(super) fn timer_goes_on(&mut self, timer: Option<Timer>) {
         let Some(Timer { elapsed, pinned, role, asks }) = timer else { return };
         let raft = &mut self.raw.raft;

@@ -1,8 +1,9 @@
-//! Handing leadership over. The leader stops taking proposals, brings its successor up to date and
-//! tells it to campaign at once; raft-rs gives that up after the lower election timeout. The order
-//! may still be under way then, so who was told `Dropped` may yet see it happen.
+//! Leadership transfer. The leader stops accepting proposals, brings the target up to date and
+//! sends it `MsgTimeoutNow`. raft-rs aborts the transfer after the minimum election timeout. That
+//! message may still be in flight, so a transfer that failed with `Dropped` can still happen.
 //!
-//! Proposals meanwhile are `Dropped` before they enter a log. Reads go on, without the lease.
+//! During a transfer, proposals fail with `Dropped` before they enter a log. Reads continue,
+//! without the lease.
 
 use host::Host;
 
@@ -11,21 +12,21 @@ use crate::ProposeError;
 use crate::answer::Answer;
 use crate::event::RaftEvent;
 
-/// Where somebody waits for a hand-over.
+/// The callback of a leadership transfer.
 pub(crate) type TransferReply = Answer<()>;
 
-/// A hand-over under way.
+/// A leadership transfer in progress.
 pub(super) struct Transfer {
     to: u64,
-    /// The term that ends with it.
+    /// The term in which the transfer started.
     term: u64,
     replies: Vec<TransferReply>,
 }
 
 impl Group {
-    /// Begins to hand leadership to another member.
+    /// Starts transferring leadership to voter `to`.
     pub(crate) fn hand_over(&mut self, host: &Host, to: u64, reply: TransferReply) {
-        // What was proposed before goes along.
+        // Append earlier proposals first, so that they are replicated to the target.
         self.propose(host);
         let raft = &self.raw.raft;
         if !self.is_leader() {
@@ -42,7 +43,7 @@ impl Group {
             return;
         }
         self.end_transfer(Err(ProposeError::Dropped));
-        // Before the order to campaign can leave.
+        // Release the lease before `MsgTimeoutNow` can be sent.
         if !self.plants.lease_survives_transfer {
             self.give_up_lease(host, term);
         }
@@ -52,12 +53,12 @@ impl Group {
         self.observe(host, false);
     }
 
-    /// Whether leadership is being handed over, and nobody knows yet how it ends.
+    /// Returns whether a leadership transfer is in progress.
     pub(crate) fn hands_over(&self) -> bool {
         self.transfer.is_some()
     }
 
-    /// Ends the hand-over once another leader is known, or raft-rs has given it up.
+    /// Completes the transfer once another leader is known, or fails it if raft-rs has aborted it.
     pub(super) fn watch_transfer(&mut self) {
         let Some(transfer) = &self.transfer else { return };
         let raft = &self.raw.raft;
