@@ -1,6 +1,8 @@
-//! Addresses as sockets have them. The host `n3` is 10.0.0.3 and the client's host `c3` is 10.1.0.3; programs
-//! find them by name in `/etc/hosts`, which is made here too. IPv6 carries IPv4 addresses and the own host.
-//! Left out: networks, masks and other interfaces than the one.
+//! Socket addresses. Host `n3` is 10.0.0.3 and client host `c3` is 10.1.0.3. Programs resolve the
+//! names through `/etc/hosts`, which this module generates. IPv6 supports IPv4-mapped addresses and
+//! the local host.
+//!
+//! Not modelled: subnets, netmasks and additional interfaces.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

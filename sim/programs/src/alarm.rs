@@ -1,6 +1,7 @@
-//! What goes off at a set time, for the timers of processes and those of descriptors. However often one is
-//! set anew, it is one task that waits.
-//! Left out: clocks that are set while an alarm waits by them.
+//! A deadline timer that backs both process timers and `timerfd`. Each alarm uses one task, however
+//! often it is rearmed.
+//!
+//! Not modelled: setting a clock while an alarm on that clock is pending.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! What rings when something may have become possible: a byte arrived, room was made, a child ended. Whoever
-//! waits looks again then; a bell says nothing else.
+//! Readiness notifications. A `Bell` signals that a blocked operation may now succeed: data
+//! arrived, buffer space was freed, or a child exited. It carries no data, so waiters check their
+//! condition again.
 //!
-//! Event queues (`epoll`) watch bells for as long as a program likes. A bell may be rung while the
-//! simulator's world is locked, so it only leaves notes and wakes.
+//! An `epoll` instance can stay subscribed indefinitely. A notification may fire while the
+//! simulator's world is locked, so it only records the change and wakes tasks.
 
 use std::collections::BTreeMap;
 use std::future::Future;

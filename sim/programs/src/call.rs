@@ -1,8 +1,8 @@
-//! A system call on its way: who makes it, with which arguments, and the process's memory. What answers which
-//! call stands in the module that knows the subject, as one line of its `CALLS`.
+//! A syscall in progress: the calling thread, its arguments, and access to the process's memory.
+//! Each module lists its syscall handlers in its own `CALLS` table.
 //!
-//! An answer is a future, so a call waits as any task of a host does. It is polled at once, and most are
-//! answered by that.
+//! A handler returns a future, so a syscall blocks like any other host task. The future is polled
+//! immediately, and most complete on that first poll.
 
 use std::future::Future;
 use std::pin::Pin;

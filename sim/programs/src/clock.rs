@@ -1,6 +1,7 @@
-//! Time: the host's clocks, which drift and step, and waiting by them. Processor time is what passes on the
-//! monotonic clock.
-//! Left out: setting a clock.
+//! Clock and sleep syscalls, based on the host's simulated clocks, which drift and step. CPU time
+//! is reported as elapsed monotonic time.
+//!
+//! Not supported: setting a clock.
 
 use std::time::Duration;
 

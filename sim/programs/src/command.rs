@@ -1,8 +1,8 @@
-//! A command line, as people type it, becomes the program of a host: words by the shell's rules, the
-//! program's place found as a shell finds it, and what differs from host to host filled in.
+//! Builds a host's [`Program`] from a command line: splits it by shell rules, looks up the
+//! executable as a shell would, and expands per-host placeholders.
 //!
-//! `{id}` is the host's number, `{host}` its name, `{peers}` the names of the others and `{hosts}` all
-//! names, with commas between them; `{peers:7000}` puts a port behind each.
+//! `{id}` is the host's number and `{host}` its name. `{peers}` lists the other hosts' names and
+//! `{hosts}` all names, separated by commas. `{peers:7000}` appends a port to each name.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -23,14 +23,15 @@ const ENV: &[&str] =
 pub fn words(line: &str) -> Result<Vec<String>, String> {
     match shlex::split(line) {
         Some(words) if !words.is_empty() => Ok(words),
-        Some(_) => Err("a command is missing".into()),
-        None => Err(format!("a quotation mark is missing in `{line}`")),
+        Some(_) => Err("the command is missing".into()),
+        None => Err(format!("unclosed quotation mark in `{line}`")),
     }
 }
 
 /// Where a program lies: a path is one already, a name is looked for.
 pub fn find(name: &str) -> Result<PathBuf, String> {
-    let here = std::env::current_dir().map_err(|error| format!("the folder one is in: {error}"))?;
+    let here = std::env::current_dir()
+        .map_err(|error| format!("cannot determine the current directory: {error}"))?;
     let places: Vec<PathBuf> = match name.contains('/') {
         true => vec![here.join(name)],
         false => PATH.split(':').map(|folder| Path::new(folder).join(name)).collect(),
@@ -41,13 +42,13 @@ pub fn find(name: &str) -> Result<PathBuf, String> {
         false => format!("there is no program `{name}` in {}", PATH.replace(':', ", ")),
     })?;
     if found.metadata().is_ok_and(|data| data.mode() & 0o111 == 0) {
-        return Err(format!("`{name}` may not be executed; `chmod +x {name}` allows it"));
+        return Err(format!("`{name}` is not executable; run `chmod +x {name}`"));
     }
     // Not where a link leads: some programs do what their name says.
     std::path::absolute(found).map_err(|error| format!("{}: {error}", found.display()))
 }
 
-/// The program of a command line, if it can run here.
+/// Returns the path of a command line's executable, or an error if it cannot run in the simulator.
 pub fn check(line: &str) -> Result<PathBuf, String> {
     let path = find(&words(line)?[0])?;
     crate::inspect::readable(&path)?;
@@ -74,13 +75,13 @@ fn fill(word: &str, me: &str, members: &Members) -> String {
 }
 
 impl Program {
-    /// The program of a command line for the host of that name.
+    /// Builds the program that host `me` runs for the command `line`.
     pub fn new(line: &str, me: &str, members: &Members) -> Result<Program, String> {
         let mut args: Vec<String> =
             words(line)?.iter().map(|word| fill(word, me, members)).collect();
         let path = find(&args[0])?.display().to_string();
-        let here =
-            std::env::current_dir().map_err(|error| format!("the folder one is in: {error}"))?;
+        let here = std::env::current_dir()
+            .map_err(|error| format!("cannot determine the current directory: {error}"))?;
         // A program starts in another folder than the one in which its files were named.
         for arg in args[1..]
             .iter_mut()

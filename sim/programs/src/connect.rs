@@ -1,6 +1,6 @@
-//! Making sockets, naming them and connecting them: to each other, to this host or to another one.
+//! Creating, binding and connecting sockets: as a pair, within a host, or to another host.
 //!
-//! Left out: multicast, and what `setsockopt` says about buffers and probes: it is remembered and has no
+//! Not modelled: multicast. Buffer and keepalive options of `setsockopt` are stored but have no
 //! effect.
 
 use std::net::SocketAddr;

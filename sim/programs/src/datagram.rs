@@ -1,8 +1,8 @@
-//! Datagrams between hosts. A socket sends to each address over a link of its own, on which datagrams may
-//! be lost or overtake each other; the first one waits until the link is there. In front of each stand two
-//! bytes: the port that it comes from, which the network does not tell.
+//! Datagrams between hosts. A socket uses one link per destination address, on which datagrams may
+//! be lost or reordered. The first datagram waits until the link is established. Each datagram is
+//! prefixed with its two-byte source port, which the simulated network does not carry.
 //!
-//! Left out: broadcast and multicast, and a limit of size below that of the network.
+//! Not modelled: broadcast, multicast, and size limits below the network's own.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};

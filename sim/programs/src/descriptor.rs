@@ -1,6 +1,7 @@
-//! Descriptors: numbers of a process that stand for open things. What is open is shared by all numbers that
-//! were made from one another, in several processes even, and is closed with the last of them. Left out:
-//! limits below the one that there is.
+//! File descriptors and open file descriptions. Duplicated fds share one description, even across
+//! processes, and it is closed with the last of them.
+//!
+//! Not modelled: fd limits below the fixed maximum.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};

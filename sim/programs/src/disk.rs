@@ -1,16 +1,17 @@
-//! A host's disk as a file system with folders and links. The host has one flat folder of names, and
-//! `names` says what stands in them. So all of it obeys the disk model: what was not synced may be lost
-//! with the power, names as well as bytes.
+//! A file system with directories and links on top of the simulated disk. The disk has one flat
+//! namespace, and `names` defines how paths are encoded in it. The disk model therefore applies to
+//! everything: a power loss may lose both data and directory entries that were not fsynced.
 //!
-//! File systems differ in what a sync of a file promises about names. `ext4` writes its whole journal then,
-//! so a new file keeps its name, and a file that was renamed over another keeps its bytes; `posix` promises
-//! no more than the standard does. Source: ext4(5), `data=ordered` and `auto_da_alloc`; fsync(2).
+//! File systems differ in what an fsync of a file guarantees about directory entries. `ext4`
+//! commits its whole journal, so a new file keeps its name and a file renamed over another keeps
+//! its data. `posix` guarantees only what the standard requires. Source: ext4(5), `data=ordered`
+//! and `auto_da_alloc`; fsync(2).
 //!
-//! What the kernel of a real machine would still have in memory after a crash of its programs is handed
-//! over to the next boot; the power takes it, and with it all that lies in `/run` and `/dev/shm`.
+//! State that a real kernel would keep in memory after a process crash carries over to the next
+//! boot. A power loss discards it, including the contents of `/run` and `/dev/shm`.
 //!
-//! Left out: owners, and what the host's disk has no place for: further names of a file (hard links) and
-//! times. They last until the program is started again.
+//! Not modelled: file owners. Hard links and timestamps are not stored on disk and last only until
+//! the program restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,7 +1,7 @@
-//! `epoll`: a list of what may be ready. A descriptor whose bell rings is put at its end; whoever waits
-//! takes from its beginning, looks whether it is ready indeed, and puts it back unless it is to be told of
-//! changes only. That is Linux's own way, so also what is told, and in which order. Source: epoll(7),
-//! fs/eventpoll.c.
+//! `epoll`, implemented with a ready list. A notified fd is appended to the list. A waiter takes
+//! fds from the front, checks that each is really ready, and requeues it unless it is
+//! edge-triggered. Linux uses the same algorithm, so the events and their order match. Source:
+//! epoll(7), fs/eventpoll.c.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, Weak};

@@ -1,6 +1,6 @@
-//! How a call says that it failed: the kernel's numbers. Errors of the simulated host become those that Linux
-//! gives for the same cause.
-//! Left out: names; a program prints them itself.
+//! Syscall error numbers (errno). Maps each error of the simulated host to the errno that Linux
+//! returns for the same cause. There are no error names here, because programs print those
+//! themselves.
 
 use std::io::{Error, ErrorKind};
 

@@ -1,35 +1,36 @@
-//! What a program shows from outside: what it prints, and calls that nobody answers. It is in the story with
-//! virtual time, and in the digest.
-//! Left out: facts from inside; those a program of its own would have to state.
+//! Externally visible events of a program, such as its output and unsupported syscalls. They appear
+//! in the timeline with their virtual time and are hashed into the digest. Internal events are not
+//! included, because the program itself would have to emit them.
 
 use host::{Event, Facts, Weight};
 
-/// A fact about a program.
+/// An event observed in a program or its clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProgramEvent {
-    /// It printed a line.
+    /// The program printed a line.
     Printed { text: String },
-    /// It made a call that has no answer; said once for each call.
+    /// The program made an unsupported syscall. Emitted once per syscall number.
     Unanswered { call: u64, program: String },
-    /// A client asks a service in vain; each reason is said once.
+    /// A client's request to a service failed. Emitted once per reason.
     Unserved { why: String },
-    /// A client's command has ended, and not with 0.
+    /// A command exited with a non-zero code.
     Ended { code: i32 },
-    /// A client's command printed something that looks like an operation and is none; once per run of
-    /// the command.
+    /// A client command printed a line that looks like an operation but is not a valid one. Emitted
+    /// once per run of the command.
     Untold { why: String },
-    /// It waits for connections.
+    /// The program is listening for connections. `only_here` means that other hosts cannot reach
+    /// the address.
     Listens { address: String, only_here: bool },
-    /// A client has read something that no client wrote. The built-in workloads leave this to the checks.
+    /// A client read a value that no client wrote. The built-in workloads leave this to the checks.
     Damaged { key: String, value: String },
-    /// The host can't go on with a program, and why.
+    /// The host cannot continue to run the program.
     Stuck { why: String },
-    /// A process has ended by a signal of its own making.
+    /// A process was killed by a signal that it caused itself.
     Died { program: String, signal: u64 },
 }
 
 impl ProgramEvent {
-    /// The words that a trigger can wait for.
+    /// The event names that a trigger can wait for.
     pub const WORDS: &'static [&'static str] = &[
         "printed",
         "unanswered",
@@ -67,18 +68,20 @@ impl Event for ProgramEvent {
             ProgramEvent::Printed { text } => format!("prints: {text}"),
             ProgramEvent::Unanswered { call, program } => {
                 let call = crate::call::name(*call as i64);
-                format!("{program} makes the system call `{call}`, which has no answer here")
+                format!("{program} makes the unsupported syscall `{call}`")
             }
-            ProgramEvent::Unserved { why } => format!("is not served: {why}"),
-            ProgramEvent::Ended { code } => format!("the command ends with {code}"),
+            ProgramEvent::Unserved { why } => format!("gets no service: {why}"),
+            ProgramEvent::Ended { code } => format!("the command exits with {code}"),
             ProgramEvent::Untold { why } => format!("prints an unusable operation: {why}"),
-            ProgramEvent::Listens { address, only_here: false } => format!("listens at {address}"),
+            ProgramEvent::Listens { address, only_here: false } => format!("listens on {address}"),
             ProgramEvent::Listens { address, only_here: true } => {
-                format!("listens at {address}, where no other host finds it")
+                format!("listens on {address}, which other hosts cannot reach")
             }
             ProgramEvent::Damaged { key, value } => format!("reads {key} as {value:?}"),
             ProgramEvent::Stuck { why } => why.clone(),
-            ProgramEvent::Died { program, signal } => format!("{program} died of signal {signal}"),
+            ProgramEvent::Died { program, signal } => {
+                format!("{program} was killed by signal {signal}")
+            }
         }
     }
 

@@ -1,7 +1,8 @@
-//! Pipes with a name: whoever opens one end waits for somebody at the other, unless they do not wait. A
-//! pipe is one for as long as it has a name, however often its ends are opened and closed. Source: fifo(7).
-//! Left out: what is in it when the machine's last process closes it stays there, for the next who opens
-//! it.
+//! Named pipes (FIFOs). Opening one end blocks until the other end is open, unless the open is
+//! non-blocking. A FIFO remains the same pipe while its name exists, however often it is opened and
+//! closed. Source: fifo(7).
+//!
+//! Unlike on Linux, unread data survives the last close and is available after the next open.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

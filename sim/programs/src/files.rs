@@ -1,7 +1,7 @@
-//! Files and what is in them. Those of the host's disk take the time and suffer the faults of its model;
-//! those of the real machine can be read, and nothing else.
+//! File syscalls. Files on the simulated disk have the latency and faults of the disk model. Files
+//! of the real machine are read-only.
 //!
-//! Left out: files that get a name later (`O_TMPFILE`), sparse files (`SEEK_DATA` finds data everywhere).
+//! Not supported: `O_TMPFILE`, and sparse files (`SEEK_DATA` finds data at every offset).
 
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;

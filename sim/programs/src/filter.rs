@@ -1,8 +1,8 @@
-//! Which system calls the kernel answers by itself: those by which a thread only arranges its own memory and
-//! signals. Everything else stops and is answered by the simulated host, also what this project has never
-//! heard of, so that nothing reaches the machine by accident.
+//! The seccomp filter. The real kernel handles only syscalls that manage a thread's own memory and
+//! signals. Every other syscall, including unknown ones, stops the thread and goes to the simulated
+//! host, so none reaches the real machine by accident.
 //!
-//! Left out: calls of 32-bit programs; the filter ends a process that makes one.
+//! Not supported: 32-bit syscalls. The filter kills a process that makes one.
 
 use std::collections::BTreeMap;
 

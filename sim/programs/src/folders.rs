@@ -1,6 +1,7 @@
-//! Folders and names: what lies where, and making, moving and removing it. What the real machine has can be
-//! listed and read; to change it there is refused, as on a disk that is mounted to be read.
-//! Left out: permissions; there is one user, and everything is theirs.
+//! Directory syscalls: listing, creating, renaming and removing entries. Directories of the real
+//! machine can be listed and read, but changes are rejected as on a read-only mount.
+//!
+//! Not modelled: permissions. A single user owns everything.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};

@@ -1,6 +1,7 @@
-//! Futexes: threads that wait for a word of memory to change, and those that wake them. Mutexes, conditions,
-//! barriers and joins of every library end here. Who came first is woken first.
-//! Left out: priority inheritance beyond plain locking. Source: futex(2).
+//! Futex wait and wake, on which libraries build mutexes, condition variables, barriers and joins.
+//! Waiters are woken in FIFO order. Source: futex(2).
+//!
+//! Not modelled: priority inheritance beyond plain locking.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -1,5 +1,5 @@
-//! The history of clients that talk to programs: their operations, with the clients' own keys and values.
-//! Workloads record these events, and checks hand them to `judge`. An event's virtual time is the time at
+//! The operation history of a program's clients, with the clients' own keys and values. Workloads
+//! record these events, and checks pass them to `judge`. An event's virtual time is the time at
 //! which the client printed the line.
 
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use host::{Event, Facts, Weight};
 use judge::Datum;
 use judge::recorded::{Kind, brief};
 
-/// What a client asked for.
+/// An operation that a client requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Request {
-    /// The client's own name for the thread that asked; empty if it gave none.
+    /// The client's name for the requesting thread; empty if it gave none.
     pub process: String,
     /// The function: `read`, `write`, `cas`, `add`, `txn` and so on.
     pub f: String,
@@ -28,7 +28,7 @@ impl Request {
         Request { process: String::new(), f: f.to_string(), key, input }
     }
 
-    /// Whether it only observes or consumes what was written.
+    /// Whether the request only reads or consumes data.
     pub fn is_read(&self) -> bool {
         let is_read_step = |step: &Datum| match step {
             Datum::List(parts) => parts.first().is_some_and(|f| {
@@ -84,7 +84,7 @@ pub enum HistoryEvent {
         /// Whether it reads back after the final fault.
         is_final: bool,
     },
-    /// That run has ended by itself. A run without this event was killed.
+    /// The command or phase ended on its own. A run without this event was killed.
     RunExited {
         /// Its exit code.
         code: i32,
@@ -93,14 +93,14 @@ pub enum HistoryEvent {
     Invoked {
         /// Unique among the host's open operations.
         id: u64,
-        /// What was asked.
+        /// The requested operation.
         request: Arc<Request>,
     },
     /// An operation ends.
     Completed {
         /// The `id` of its invocation.
         id: u64,
-        /// What was asked.
+        /// The requested operation.
         request: Arc<Request>,
         /// `Ok`, `Fail` or `Info`.
         kind: Kind,
@@ -109,14 +109,14 @@ pub enum HistoryEvent {
     },
     /// An operation was reported after the fact. It may have begun at any time since the run started.
     Reported {
-        /// What was asked.
+        /// The requested operation.
         request: Arc<Request>,
         /// `Ok`, `Fail` or `Info`.
         kind: Kind,
         /// The result.
         output: Datum,
     },
-    /// A line looks like an operation and cannot be used as one.
+    /// An output line looks like an operation but is not a valid one.
     Rejected {
         /// The line.
         line: String,
@@ -126,7 +126,7 @@ pub enum HistoryEvent {
 }
 
 impl HistoryEvent {
-    /// The words that a trigger can wait for.
+    /// The event names that a trigger can wait for.
     pub const WORDS: &'static [&'static str] = &[
         "client_started",
         "client_exited",
@@ -153,7 +153,7 @@ impl Event for HistoryEvent {
 
     fn text(&self) -> String {
         match self {
-            HistoryEvent::RunStarted { is_final: false } => "starts its load".to_string(),
+            HistoryEvent::RunStarted { is_final: false } => "starts its workload".to_string(),
             HistoryEvent::RunStarted { is_final: true } => "starts to read back".to_string(),
             HistoryEvent::RunExited { code } => format!("exits with {code}"),
             HistoryEvent::Invoked { request, .. } => format!("invokes {}", request.describe()),

@@ -1,9 +1,9 @@
-//! Connections to other hosts. Each has a queue for each direction, and two tasks that carry bytes between
-//! the queues and the host's network; so loss, cuts, narrow windows and half-open links reach a program as
-//! they would reach it on a real machine.
+//! TCP connections to other hosts. Each has one queue per direction, and two tasks that move bytes
+//! between the queues and the simulated network. Programs therefore see loss, partitions, small
+//! windows and half-open connections as on a real machine.
 //!
-//! Nodes of this project speak in frames, whose length their own network layer adds. Where a program talks to
-//! one, the four bytes that say it are put in front and taken off here.
+//! Wavetank's own nodes exchange messages whose length prefix is added by their network layer. When
+//! a program connects to such a node, this module adds and strips the four-byte prefix.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;

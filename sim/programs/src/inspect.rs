@@ -1,11 +1,10 @@
-//! What a program may ask of its machine, read from its file before anything starts: the functions that it
-//! and its libraries import from C's library, the system calls in the code of those functions, and system
-//! calls in code of their own, as Go and static programs have them. Whatever among them has no answer here
-//! is named.
+//! Static analysis that lists the unsupported syscalls a program may make. It scans the libc
+//! functions that the program and its libraries import, and direct syscalls in their own code, as
+//! in Go and statically linked programs.
 //!
-//! Machine code is looked at, not understood: a number that is put into the register for a call's number
-//! shortly before the instruction counts as that call. So a call may be named that is never made, and one
-//! whose number is computed is missed; a run says what is really asked for.
+//! The scan is a heuristic: a constant loaded into `eax` shortly before a `syscall` instruction
+//! counts as that syscall. It may report syscalls that are never made, and it misses those whose
+//! number is computed. Only a run shows which syscalls are really used.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -30,23 +29,23 @@ const DEPTH: usize = 2;
 /// Bytes before a call's instruction in which its number is looked for.
 const BEFORE: usize = 40;
 
-/// A system call without an answer, and who may make it.
+/// An unsupported syscall and the code that may make it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Gap {
-    /// Its name.
+    /// The syscall's name.
     pub call: &'static str,
-    /// The function of C's library by which it is made; `None`: the file makes it itself.
+    /// The libc function that makes the syscall, or `None` if `file` makes it directly.
     pub by: Option<String>,
     /// The program or library.
     pub file: PathBuf,
 }
 
-/// What an inspection came to.
+/// The result of [`inspect`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// The program and its libraries.
     pub files: Vec<PathBuf>,
-    /// Functions that they import.
+    /// The number of functions that the program and its libraries import.
     pub functions: usize,
     pub gaps: BTreeSet<Gap>,
 }
@@ -58,26 +57,26 @@ pub fn readable(path: &Path) -> Result<(PathBuf, Vec<u8>), String> {
     if let Some(line) = bytes.strip_prefix(b"#!") {
         let line = String::from_utf8_lossy(&line[..line.len().min(255)]).into_owned();
         let mut words = line.lines().next().unwrap_or_default().split_whitespace();
-        let first = words.next().ok_or_else(|| format!("{shown} names no interpreter"))?;
+        let first = words.next().ok_or_else(|| format!("{shown} has no interpreter after `#!`"))?;
         let named = if first.ends_with("/env") { words.next().unwrap_or(first) } else { first };
         let interpreter = crate::command::find(named).map_err(|why| format!("{shown}: {why}"))?;
         return if interpreter == path {
-            Err(format!("{shown} interprets itself"))
+            Err(format!("{shown} names itself as its `#!` interpreter"))
         } else {
             readable(&interpreter)
         };
     }
     let file = object::File::parse(bytes.as_slice());
     let file =
-        file.map_err(|_| format!("{shown} is neither a program of Linux nor a script with `#!`"))?;
+        file.map_err(|_| format!("{shown} is neither a Linux executable nor a script with `#!`"))?;
     if file.architecture() != Architecture::X86_64 {
         let other = format!("{:?}", file.architecture()).to_lowercase();
-        return Err(format!("{shown} is made for {other}; programs for x86_64 run here"));
+        return Err(format!("{shown} is built for {other}; only x86_64 programs are supported"));
     }
     Ok((path.to_path_buf(), bytes))
 }
 
-/// Inspects a program and its libraries.
+/// Scans a program and its libraries for unsupported syscalls.
 pub fn inspect(program: &Path) -> Result<Report, String> {
     let answered: BTreeSet<i64> =
         entries().map(|entry| entry.number).chain(NATIVE.iter().copied()).collect();
@@ -96,8 +95,9 @@ pub fn inspect(program: &Path) -> Result<Report, String> {
         for name in needed {
             let places = folders.iter().cloned().chain(FOLDERS.iter().map(PathBuf::from));
             let found = places.map(|folder| folder.join(&name)).find(|file| file.exists());
-            let found = found
-                .ok_or_else(|| format!("{} needs {name}, which is not here", path.display()))?;
+            let found = found.ok_or_else(|| {
+                format!("{} needs the library {name}, which was not found", path.display())
+            })?;
             waiting.push(readable(&found.canonicalize().unwrap_or(found))?);
         }
         let file = object::File::parse(bytes.as_slice()).map_err(|error| error.to_string())?;
@@ -264,6 +264,6 @@ mod tests {
     #[test]
     fn what_is_no_program_is_refused_in_a_sentence() {
         let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
-        assert!(inspect(&here).unwrap_err().contains("neither a program of Linux nor a script"));
+        assert!(inspect(&here).unwrap_err().contains("neither a Linux executable nor a script"));
     }
 }

@@ -1,6 +1,7 @@
-//! The host's two network interfaces, as programs ask for them: by messages to the kernel (`rtnetlink`), of
-//! which `getifaddrs` and `if_nameindex` are made, or by `ioctl`. Source: rtnetlink(7), netdevice(7).
-//! Left out: routes and neighbours, of which there are none to tell, and changing anything.
+//! Queries about the host's two network interfaces, through `ioctl` or `rtnetlink` (which
+//! `getifaddrs` and `if_nameindex` use). Source: rtnetlink(7), netdevice(7).
+//!
+//! Not supported: routes and neighbours (there are none), and configuration changes.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
-//! Reading and writing, whatever is open. Files answer after the time that the disk takes; everything else
-//! answers at once, or waits for its bell.
-//! Left out: terminals, and writing and reading at once what several calls hand in (`io_uring`).
+//! Read and write syscalls for every kind of fd. File I/O completes after the simulated disk's
+//! latency. Other I/O completes immediately or blocks until the fd is ready.
+//!
+//! Not supported: terminals and `io_uring`.
 
 use std::sync::atomic::Ordering::Relaxed;
 

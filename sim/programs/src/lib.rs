@@ -1,13 +1,14 @@
-//! Programs as they are, on simulated hosts. A program runs as a process of the operating system that
-//! stands still at each of its system calls; the simulated host answers them. So redis-server, a shell
-//! script or a tokio service with all its threads needs no change and no source, and meets the disks,
-//! links, clocks and crashes of the model. One seed is one run.
+//! Runs unmodified Linux programs on simulated hosts. Each program is a real process that ptrace
+//! stops at each syscall, and the simulated host handles the syscall. redis-server, a shell script
+//! or a multi-threaded tokio service therefore runs against the simulated disks, links, clocks and
+//! crashes, with no changes and no source code. The seed determines the run.
 //!
-//! `os` is the only file with unsafe code, `filter` says which calls the kernel answers itself, `turns`
-//! whose turn it is, `machine` runs a boot. Every other module answers the calls of one subject, and lists
-//! them in `CALLS`.
+//! `os` is the only module with unsafe code. `filter` selects the syscalls that the real kernel
+//! handles, `turns` schedules threads, and `machine` runs one boot of a host. Each other module
+//! handles one group of syscalls and lists them in `CALLS`.
 //!
-//! What it can't show: races between two calls, for threads take turns at calls only. Linux on x86-64 only.
+//! Threads switch only at syscalls, so races between two syscalls are not found. Only Linux on
+//! x86-64 is supported.
 
 mod address;
 mod alarm;
@@ -73,32 +74,35 @@ pub use machine::{run, run_with_listener};
 pub use node::{Config, Journal, node};
 pub use output::{Listener, OutputLine};
 
-/// Who hears each line that a program prints; `true`: it needs no telling any more.
+/// A callback for each line that a program prints. Returns `true` to keep the line out of the
+/// timeline.
 pub type Hears = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// What runs on a host.
+/// A program to run on a simulated host, with its arguments and environment.
 #[derive(Clone)]
 pub struct Program {
-    /// Where it lies on the real machine.
+    /// The executable's path on the real machine.
     pub path: String,
-    /// Its arguments, the first of which is its own name.
+    /// The arguments, starting with the program's name (`argv[0]`).
     pub args: Vec<String>,
-    /// `NAME=value`.
+    /// The environment variables, each as `NAME=value`.
     pub env: Vec<String>,
-    /// Where it starts; a folder of its host's disk.
+    /// The initial working directory, on the simulated disk.
     pub folder: String,
-    /// Files that lie on the disk at its first start.
+    /// Files that are on the simulated disk at the first start, by path.
     pub files: BTreeMap<String, Vec<u8>>,
-    /// Folders of the real machine that it sees although such folders are the host's own.
+    /// Directories of the real machine that stay visible even under paths reserved for the
+    /// simulated disk, such as `/home` and `/tmp`.
     pub shown: Vec<String>,
     pub members: Members,
     pub journal: Journal,
     pub cores: u64,
-    /// Whether its peers are nodes that speak in frames.
+    /// Whether the program's peers are Wavetank nodes, which exchange length-prefixed messages.
     pub framed: bool,
-    /// Whether all is over when the first process ends: a client's command, not a service.
+    /// Whether all processes are killed when the first one exits, as for a client command rather
+    /// than a service.
     pub ends_with_first: bool,
     pub hears: Option<Hears>,
-    /// Tells the runs on one host apart, whose chance differs.
+    /// Distinguishes program runs on the same host, so that each has its own random streams.
     pub run: u64,
 }

@@ -1,10 +1,11 @@
-//! How processes and threads begin, become other programs, and end. The kernel makes them; they stand still
-//! from their first moment, and get numbers of the simulated host.
+//! Process and thread lifecycle: creation, exec and exit. The real kernel creates processes and
+//! threads. They start in a ptrace stop and are assigned simulated pids and tids.
 //!
-//! A program starts without randomised addresses, with the same environment and the same "random" bytes on
-//! its stack, so one that hashes pointers repeats.
+//! A program starts with ASLR disabled, a fixed environment and fixed "random" bytes on its stack,
+//! so even a program that hashes pointers is deterministic.
 //!
-//! Left out: `clone3` (libraries fall back to `clone`), programs that lie on the simulated disk alone.
+//! Not supported: `clone3` (libraries fall back to `clone`), and executables that exist only on the
+//! simulated disk.
 
 use std::ffi::CString;
 use std::io;

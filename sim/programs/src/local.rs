@@ -1,6 +1,7 @@
-//! Who has which port of this host, or which name as a local socket, and whom a call from this host itself
-//! reaches. Such connections never fail and take no time.
-//! Left out: a limit of how many wait to be accepted.
+//! A host's bound ports and Unix socket names, and connections within the host. Local connections
+//! never fail and have no latency.
+//!
+//! Not modelled: the `listen` backlog limit.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,6 +1,6 @@
-//! Locks on files, among the processes of a host. A process's locks end when it closes the file under any
-//! of its numbers, or ends; those of an open file (`F_OFD_SETLK`, `flock`) end with it. Source: fcntl(2),
-//! flock(2).
+//! File locks between the processes of a host. A process's locks are released when it closes any fd
+//! for the file, or exits. Locks on an open file description (`F_OFD_SETLK`, `flock`) are released
+//! when that description is closed. Source: fcntl(2), flock(2).
 
 use std::sync::{Arc, Mutex, Weak};
 

@@ -1,9 +1,9 @@
-//! A host's programs from boot to end: processes that share a disk, ports and the host's clocks.
+//! Runs a host's processes for one boot. They share the host's disk, ports and clocks.
 //!
-//! The whole of it is one task of the host. While a thread computes, virtual time stands still; afterwards
-//! so many calls are charged at the profile's price (`system_calls`), which also ends a program that spins
-//! on the clock. When the task is dropped, by a crash or by a power loss, the processes are killed where
-//! they stand: nothing unwinds and nothing is written.
+//! All processes run within one host task. Virtual time does not advance while a thread computes.
+//! Instead, syscalls are charged in batches at the profile's `system_calls` cost, which also lets a
+//! loop that spins on the clock finish. When a crash or power loss drops the task, the processes
+//! are killed immediately, without unwinding or flushing.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -87,8 +87,8 @@ impl Drop for Boot {
     }
 }
 
-/// Runs a program and what it starts until all of it has ended; the exit code is the first process's, with
-/// 128 more than the signal if one ended it.
+/// Runs a program until it and all its descendants have exited. Returns the exit code of the first
+/// process, or 128 plus the signal number if a signal killed it.
 pub async fn run(host: Host, program: Program) -> io::Result<i32> {
     let listener = program
         .hears

@@ -1,10 +1,10 @@
-//! Files as memory. A file of the real machine is mapped there by the kernel itself: the thread opens it,
-//! maps it and closes it again, and may only read it, or write to a copy of its own.
+//! Memory-mapped files (`mmap`). The real kernel maps files of the real machine: the tracee opens,
+//! maps and closes the file. Such mappings are read-only or private.
 //!
-//! A file of the host's disk gets a twin in memory, which is what is mapped. Writes by a call go to both.
-//! Writes through a shared mapping reach the disk when the program syncs the file or its mapping, reads it
-//! by a call or ends, and every 100 ms; what a crash finds younger than that is left for the next boot, as
-//! a page cache is.
+//! A file on the simulated disk is mapped through an in-memory shadow copy. Write syscalls update
+//! both. Writes through a shared mapping reach the disk every 100 ms, and when the program calls
+//! `fsync` or `msync`, reads the file with a syscall, or exits. After a crash, newer writes carry
+//! over to the next boot, as in a page cache.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;

@@ -1,6 +1,6 @@
-//! Sending and receiving: bytes of a connection, datagrams, and descriptors that travel with either.
+//! Socket send and receive syscalls: stream data, datagrams, and fds passed with either.
 //!
-//! Left out: urgent data, and what `recvmsg` says of an error in its ancillary data.
+//! Not supported: out-of-band data, and errors in the ancillary data of `recvmsg`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

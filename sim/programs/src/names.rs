@@ -1,7 +1,8 @@
-//! What a host keeps of a file besides its bytes is its name, so kind and mode stand in it: a folder ends
-//! in `/`, a link carries its target, and a mode that is not the usual one follows a semicolon. They are as
-//! durable as names are, and faults that name a file name it as people know it. What belongs to a folder
-//! begins with its name and `/`, its own mode too, so one rename moves all of it.
+//! Encodes file type and mode in file names, because the simulated disk stores only a name and data
+//! for each file. A directory's name ends in `/`, a symlink's name includes its target, and a
+//! non-default mode follows a semicolon. This metadata is thus as durable as the name, and faults
+//! can refer to a file by its ordinary name. A directory's entries and its own mode are prefixed
+//! with its name and `/`, so one rename moves them all.
 
 /// What has a name.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
-//! The node `program`: whatever command a scenario names, on each host of the cluster.
-//! Each boot starts it anew, on the disk that the last one left. Left out: more than one program on a host; a
-//! shell can start several.
+//! The `program` node, which runs the scenario's command on each host of the cluster. Each boot
+//! restarts the command on the disk left by the previous boot.
+//!
+//! Not supported: more than one command per host. Use a shell to start several programs.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,36 +16,40 @@ use crate::machine::{Exit, supervise};
 use crate::{OutputLine, Program, ProgramEvent, command};
 
 host::settings! {
-    /// What a sync of a file promises about names.
+    /// What an fsync of a file guarantees about directory entries.
     pub enum Journal {
-        /// What ext4 does: it writes its whole journal.
+        /// As in ext4: an fsync commits the whole journal.
         Ext4 = "ext4",
-        /// No more than the standard says.
+        /// Only what POSIX guarantees.
         Posix = "posix",
     }
 
-    /// What runs on the hosts.
+    /// The program that runs on each host.
     pub struct Config {
-        /// The command. `{id}` is the host's number, `{host}` its name, `{peers}` the other hosts' names.
+        /// The command to run. `{id}` is the host's number, `{host}` its name, `{peers}` the other
+        /// hosts' names.
         run: Text = "";
-        /// The command of all hosts but the first; empty: the same.
+        /// The command for every host except the first. If empty, all hosts use `run`.
         others: Text = "";
-        /// What a sync of a file promises about names: all that ext4 does, or no more than POSIX.
+        /// What an fsync of a file guarantees about directory entries: the same as ext4, or only
+        /// what POSIX requires.
         journal: Journal = "ext4";
-        /// How many processors a program sees.
+        /// The number of CPUs that the program sees.
         processors: u64 = "2", "1..64";
-        /// Where a program starts; a folder of its host's disk.
+        /// The program's initial working directory, on the simulated disk.
         folder: Text = "/data";
-        /// Files that are on each host's disk at first. A directory of this machine is copied to the root:
-        /// `DIR/etc/x.conf` becomes `/etc/x.conf`. Or `SOURCE:/DESTINATION`, with spaces between several.
+        /// The initial files on each host's disk. Either a local directory, which is copied to the
+        /// root (`DIR/etc/x.conf` becomes `/etc/x.conf`), or space-separated `SOURCE:/DESTINATION`
+        /// pairs.
         files: Text = "";
-        /// What the program finds in its environment: `NAME=value`, with spaces between several.
+        /// The program's environment variables, as space-separated `NAME=value` pairs.
         env: Text = "";
     }
 }
 
 impl Config {
-    /// Whether there is a command, and each program exists.
+    /// Checks that each command can run, that the sources in `files` exist, and that `folder` is
+    /// absolute.
     pub fn validate(config: &Config) -> Result<(), String> {
         // Settings are checked one at a time too, when there is no command yet.
         for line in [&config.run.0, &config.others.0].into_iter().filter(|line| !line.is_empty()) {
@@ -54,12 +59,13 @@ impl Config {
         if config.folder.0.starts_with('/') {
             Ok(())
         } else {
-            Err("a folder begins with `/`".into())
+            Err("`folder` must be an absolute path, starting with `/`".into())
         }
     }
 }
 
-/// Runs the command until it ends. An exit code other than 0 is an error, unless the host was asked to stop.
+/// Runs the command until it exits. A non-zero exit code is an error, unless the host was shutting
+/// down.
 pub async fn node(host: Host, config: Config, members: Members) -> io::Result<()> {
     let last_line = Arc::new(Mutex::new(String::new()));
     let remembered = last_line.clone();
@@ -134,7 +140,7 @@ fn file_mappings(files: &str) -> Result<Vec<(PathBuf, String)>, String> {
         }
         Ok((source.into(), format!("/{destination}")))
     };
-    let words = shlex::split(files).ok_or("files: a quotation mark is missing")?;
+    let words = shlex::split(files).ok_or("files: unclosed quotation mark")?;
     words.into_iter().map(mapping).collect()
 }
 

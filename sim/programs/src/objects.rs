@@ -1,6 +1,7 @@
-//! Small things that a descriptor can stand for: counters (`eventfd`) and timers (`timerfd`).
-//! Each is pure state; a thread that waits for one waits for its bell.
-//! Not modelled: timers that follow a clock when it is set.
+//! `eventfd` counters and `timerfd` timers. Each is plain state, and a blocked thread waits for its
+//! readiness notification.
+//!
+//! Not modelled: timers that adjust when their clock is set.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;

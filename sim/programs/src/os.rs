@@ -1,10 +1,10 @@
-//! The operating system as the tracer of a program sees it. All unsafe code of the project is in this file:
-//! each function wraps one thing that the operating system is asked for, and is safe to call with anything.
+//! The tracer's interface to the real operating system. All of the project's unsafe code is in this
+//! file. Each function wraps one OS operation and is safe to call with any arguments.
 //!
-//! A program runs as a process of its own, which this thread traces: it stops at each system call, before
-//! the kernel has looked at it (`filter` says which ones), and is continued with an answer. Tracing belongs
-//! to the thread that started the process; when that thread ends, so do its programs (`PTRACE_O_EXITKILL`).
-//! Source: ptrace(2), seccomp(2).
+//! A program runs as a separate process, traced by the current thread. It stops on entry to each
+//! syscall that `filter` selects, before the kernel executes it, and is resumed with a result. The
+//! thread that started the process is its tracer, and when that thread exits its tracees are killed
+//! (`PTRACE_O_EXITKILL`). Source: ptrace(2), seccomp(2).
 #![allow(unsafe_code)]
 
 use std::ffi::{CString, c_char, c_int, c_long, c_uint, c_void};

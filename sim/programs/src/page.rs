@@ -1,10 +1,10 @@
-//! Time without a call. Programs read the clock many times for each request, and each call stands still.
-//! The kernel has a page of code for that, which shows the real time; its functions are made to jump to
-//! ours, which read what the host has written beside them. Time stands still while a thread computes, so
-//! one writing for each turn will do.
+//! Clock reads without a syscall (the vDSO). Programs read the clock many times per request, and
+//! each syscall costs a ptrace stop. The kernel's vDSO returns real time, so its functions are
+//! patched to jump to replacements that read a time written by the simulated host. Virtual time
+//! does not advance while a thread runs, so one write each time a thread is scheduled is enough.
 //!
-//! After so many readings the code asks by a call after all: whoever only waits for the clock has to let it
-//! go on. What else the kernel's page offers becomes the plain call.
+//! After a fixed number of reads the replacement makes a real syscall, so that time advances for a
+//! thread that spins on the clock. The other vDSO functions become plain syscalls.
 
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,9 +1,9 @@
-//! What a path leads to. A program sees the disk of its host, and below it, to read, the files of the real
-//! machine: its libraries and its own program have to come from somewhere. Folders in which programs keep
-//! their state are the host's alone, so nothing that another program left on the machine reaches a run.
+//! Path resolution. A program sees its simulated disk overlaid on a read-only view of the real
+//! machine, which supplies its executable and libraries. Directories in which programs keep state
+//! exist only on the simulated disk, so files left on the real machine cannot affect a run.
 //!
-//! A few files are made here, because what the machine has in them differs from machine to machine or from
-//! run to run: names of hosts and users, and what `/proc` and `/sys` say of processors and memory.
+//! Files whose real contents vary between machines or runs are synthesised: host and user names,
+//! and the CPU and memory information in `/proc` and `/sys`.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
-//! `poll` and `select`: look at everything that is named, and wait for any of its bells. Both are one loop,
-//! and differ in how a program writes down what it asks for. Left out: the mask of signals that `ppoll` and
-//! `pselect` set while they wait. Source: poll(2), select(2).
+//! `poll` and `select`. Both share one loop that checks every listed fd and then waits for a
+//! notification from any of them. Only their argument formats differ. Source: poll(2), select(2).
+//!
+//! Not modelled: the signal mask that `ppoll` and `pselect` set while they wait.
 
 use std::sync::Arc;
 use std::time::Duration;

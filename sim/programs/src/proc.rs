@@ -1,6 +1,8 @@
-//! Files in which the system says things of itself and of its processes: `/proc`, `/sys`, and what stands in
-//! `/etc` of names. They are made when they are opened, and are the same on every machine that runs the
-//! simulator. Left out: load, temperature, and whatever else changes while a machine runs.
+//! Synthetic files that describe the system and its processes: `/proc`, `/sys`, and the name
+//! databases in `/etc`. They are generated on open and are identical on every machine that runs the
+//! simulator.
+//!
+//! Not modelled: load, temperature and other values that change at run time.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
-//! Processes and threads as a program knows them: with numbers of the simulated host, which are the same in
-//! every run. What a process has of its own is here: descriptors, folder, what it does about signals, its
+//! Processes and threads as a program sees them, with simulated pids and tids that are the same in
+//! every run. Holds the per-process state: fds, working directory, signal dispositions and
 //! children.
 //!
-//! Left out: users and groups (a program runs as user 1000 and may do everything on its disk), process groups
-//! beyond their number, job control.
+//! Not modelled: users and groups (a program runs as uid 1000 with full access to its disk),
+//! process groups beyond their id, and job control.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI32, AtomicU32, AtomicU64, Ordering};

@@ -1,7 +1,8 @@
-//! Bytes on their way from a writer to a reader: pipes, and each direction of a connection. A queue holds so
-//! much and no more; whoever finds it full or empty waits for a bell.
+//! A bounded byte buffer between a writer and a reader, used for pipes and for each direction of a
+//! connection. A writer waits for a notification when the buffer is full, and a reader when it is
+//! empty.
 //!
-//! A queue of packets keeps them apart, as sockets for datagrams do.
+//! A packet queue preserves message boundaries, as datagram sockets do.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

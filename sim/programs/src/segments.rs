@@ -1,6 +1,8 @@
-//! Shared memory by number (`shmget`), as PostgreSQL uses it to see whether another server lives on its
-//! files. A segment is memory of the simulator that processes map; it ends with the boot, as with the
-//! machine in reality. Left out: owners and permissions, semaphores and queues of messages.
+//! System V shared memory (`shmget`), which PostgreSQL uses to detect another server on its data
+//! files. A segment is simulator memory that processes map. It lasts for one boot, as on a real
+//! machine.
+//!
+//! Not supported: owners, permissions, semaphores and message queues.
 
 use std::collections::BTreeMap;
 use std::fs::File;

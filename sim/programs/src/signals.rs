@@ -1,8 +1,8 @@
-//! Signals. A process says to the kernel itself what it does about them, and the kernel runs its handlers;
-//! the simulated host decides when one is sent, and to whom. A thread that waits in a call is woken by one
-//! that has a handler: the call fails or begins again, as signal(7) says.
+//! Signals. A process registers its handlers with the real kernel, which also runs them. The
+//! simulated host decides when a signal is sent and to which thread. A signal with a handler
+//! interrupts a blocked syscall, which then fails or restarts as described in signal(7).
 //!
-//! Left out: stopping and continuing of processes (`SIGSTOP`, job control).
+//! Not supported: stopping and continuing processes (`SIGSTOP`, job control).
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

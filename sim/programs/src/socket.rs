@@ -1,6 +1,6 @@
-//! A socket: what it is connected to, and what has arrived for it. A connection is a pair of queues,
-//! whether its other end is on this host (`local`) or on another one (`inet`). The calls that make and name
-//! sockets are in `connect`, those that send and receive in `messages`.
+//! Socket state: the peer and the received data. A connection is a pair of queues, whether the peer
+//! is on the same host (`local`) or another (`inet`). Syscalls that create and bind sockets are in
+//! `connect`, and those that send and receive are in `messages`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};

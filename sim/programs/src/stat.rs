@@ -1,6 +1,7 @@
-//! What is known about files: kind, length, times, and how much room a disk has. Everything belongs to the
-//! one user that there is, and nothing is refused for its mode.
-//! Left out: times of reading.
+//! File metadata (type, size and timestamps) and free disk space. A single user owns everything,
+//! and file modes are not enforced.
+//!
+//! Not modelled: access times.
 
 use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::Ordering::Relaxed;

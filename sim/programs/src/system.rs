@@ -1,6 +1,7 @@
-//! What a program learns of the machine and of itself by calls: numbers, names, limits, users. All of it is
-//! the same on every machine that runs the simulator.
-//! Left out: load, temperature, and whatever else changes while a machine runs.
+//! Syscalls that query the system and the calling process: ids, names, limits and users. The
+//! results are identical on every machine that runs the simulator.
+//!
+//! Not modelled: load, temperature and other values that change at run time.
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -1,7 +1,8 @@
-//! Timers that send a process signals: the one that `alarm` and `setitimer` share, and those that
-//! `timer_create` makes. Source: timer_create(2), setitimer(2).
-//! Left out: timers of processor time, which does not run out by itself here, and signals with a word of the
-//! program's; such a timer is refused.
+//! Timers that send signals to a process: the one shared by `alarm` and `setitimer`, and those from
+//! `timer_create`. Source: timer_create(2), setitimer(2).
+//!
+//! Not supported: CPU-time timers, since CPU time does not elapse on its own here, and signals that
+//! carry a program-defined value. Such timers are rejected.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

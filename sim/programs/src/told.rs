@@ -1,8 +1,8 @@
-//! What a program is told about a signal beside its number (`siginfo_t`): why it came, from whom, with which
-//! value. The kernel would name the simulator as its sender, by a number that differs from run to run; so the
-//! host keeps what it knows until the signal reaches a thread or is fetched. Source: sigaction(2).
+//! The `siginfo_t` of a signal: its cause, sender and value. The real kernel would report the
+//! simulator as the sender, with a pid that differs between runs. The simulated host therefore
+//! stores its own `siginfo_t` until the signal is delivered or dequeued. Source: sigaction(2).
 //!
-//! Left out: how much processor time a child has used.
+//! Not modelled: a child's CPU time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
@@ -20,7 +20,8 @@ const REAL_TIME: i32 = 32;
 /// A `siginfo_t`.
 pub type Info = Vec<u8>;
 
-/// What waits to be told, by the thread that the signal is for, 0: any, and the signal.
+/// The `siginfo_t` of each pending signal, keyed by target tid (0 for any thread) and signal
+/// number.
 #[derive(Default)]
 pub struct Told(Mutex<BTreeMap<(u32, i32), VecDeque<Info>>>);
 

@@ -1,6 +1,6 @@
-//! One thread of a program while it stands still: its registers, the answer that it will get, and calls
-//! that it makes for us. Such a call is made with the thread's own registers and put back afterwards, so
-//! the program notices nothing.
+//! A thread in a ptrace stop: its registers, how it will resume, and syscalls that the simulator
+//! injects into it. An injected syscall uses the thread's own registers, which are restored
+//! afterwards, so it is invisible to the program.
 
 use std::io;
 
@@ -21,14 +21,14 @@ enum At {
     Elsewhere,
 }
 
-/// With what a thread goes on.
+/// How a stopped thread resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The call has returned this.
+    /// Return this value from the syscall.
     Value(i64),
-    /// It makes the call again, after the handler of a signal has run.
+    /// Restart the syscall after a signal handler has run.
     Again,
-    /// As it stands, with this signal; 0: none.
+    /// Resume unchanged and deliver this signal (0 for none).
     Signal(i32),
 }
 

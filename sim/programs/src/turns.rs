@@ -1,8 +1,8 @@
-//! Whose turn it is. The threads of a host's programs stand still, all but one: it runs until its next call.
-//! Which of those that could go on does is drawn, so a seed is one interleaving of them.
+//! The thread scheduler. Only one of a host's threads runs at a time, until its next syscall. The
+//! next thread is chosen at random among the runnable ones, so each seed gives one interleaving.
 //!
-//! A thread switches at calls only. Two threads that race between calls are not found racing, and one that
-//! waits for another by reading memory again and again never ends; after a while that is said.
+//! Threads switch only at syscalls, so races between syscalls are not found. A thread that spins on
+//! memory while waiting for another never finishes, which is eventually reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

@@ -1,9 +1,10 @@
-//! Notices threads that compute and compute. While one runs the simulator waits for its next call, so
-//! somebody else looks at the clock: after each second of a processor that a turn has used, the thread is
-//! stopped for a moment, by a signal that no program can keep from it. What follows from that is `machine`'s
-//! to say. The signal comes when the real machine likes, so nothing that repeats may depend on it.
+//! A watchdog for threads that compute without making syscalls. The simulator blocks until a
+//! running thread's next syscall, so the watchdog measures the time separately. After each second
+//! of CPU time, it briefly stops the thread with a signal that cannot be blocked, and `machine`
+//! decides what to do. The signal's timing depends on the real machine, so deterministic behaviour
+//! must not depend on it.
 //!
-//! Left out: turns that are shorter; they are as free as they look in virtual time.
+//! Shorter computations are not detected and take no virtual time.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
