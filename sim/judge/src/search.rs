@@ -1,20 +1,27 @@
-//! The search for an order: Wing and Gong's algorithm with Lowe's linked list of calls and returns and his
-//! memory of what was tried, which is the set of operations done and the state they led to.
+//! The linearizability search: Wing and Gong's algorithm with Lowe's linked list of calls and
+//! returns, and Lowe's cache of visited configurations (the set of linearized operations and the
+//! resulting state).
 //!
-//! At each node the operations that were called before the first return left may come next. Some need no
-//! choice: a read that finds what is there comes at once, for it changes nothing. Of operations with the
-//! same effect only the one that has to return first is tried. A value is not left while somebody must still
-//! find it and nobody can make it again. If nobody could use the value that is left, nor the new one once
-//! its readers are done, no other choice can do better, so none is tried; where all written values are
-//! distinct this decides without a search. A value that grows must stay a beginning of what the next reads
-//! found. An operation of unknown outcome has no return: it may come at any later time, or never.
+//! At each node, the candidates are the operations invoked before the first remaining return. The
+//! search prunes them as follows:
+//! - A read that matches the state is linearized immediately, because it changes nothing.
+//! - Among operations with the same effect, only the one that returns first is tried.
+//! - A value is not overwritten while a remaining operation must observe it and none can write it
+//!   again.
+//! - If no remaining operation can use the overwritten value, or the new one once its readers are
+//!   done, no alternative can do better and none is tried. If all written values are distinct, this
+//!   avoids backtracking entirely.
+//! - A value that is appended to must remain a prefix of what the next reads returned.
 //!
-//! A value is shunned by a compare-and-set that must not find it. Then a write that nobody reads may be
-//! needed to end another value, so choices are not dropped for it until the last such operation is done.
+//! An indeterminate operation has no return. It may take effect at any later time, or never.
 //!
-//! The budget counts looks at the list, so it is the same on every machine. Sources: Wing and Gong, Testing
-//! and Verifying Concurrent Objects (1993); Lowe, Testing for Linearizability (2017); Gibbons and Korach,
-//! Testing Shared Memories (1997).
+//! A compare-and-set that must not find a value *excludes* it. An unread write may then be needed
+//! to overwrite that value, so such writes do not allow pruning until the last excluding operation
+//! is linearized.
+//!
+//! The budget counts visits to list entries, so it is the same on every host. Sources: Wing and
+//! Gong, Testing and Verifying Concurrent Objects (1993); Lowe, Testing for Linearizability (2017);
+//! Gibbons and Korach, Testing Shared Memories (1997).
 
 mod growth;
 mod waiting;
@@ -23,35 +30,36 @@ use crate::datum::{Shape, State, mix};
 use crate::plan::{Kind, Plan};
 use crate::tried::Tried;
 
-/// How to go about it.
+/// How the search orders and prunes candidates.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// Those that have to return first come first.
+    /// Tries candidates in order of their returns.
     Steady,
-    /// Those come first that make what a pending read found, or a beginning of it.
+    /// First tries candidates that produce a pending read's result, or a prefix of it.
     Keen,
-    /// Choices are dropped as if nobody shunned a value, so that finding nothing means nothing.
+    /// Prunes as if no operation excluded a value. Failing to find an order is therefore
+    /// inconclusive.
     Bold,
 }
 
-/// What a node costs beside looks at the list; it bounds the memory of what was tried.
+/// The fixed cost of a node, on top of list visits. It bounds the size of the visited set.
 const NODE: u64 = 16;
 
-/// The list begins and ends here.
+/// The sentinel entry of the circular list.
 const HEAD: u32 = 0;
 
 struct Frame {
-    /// Tasks done before the node's own.
+    /// The number of tasks linearized before this node's task.
     before: usize,
-    /// Tasks done once those that need no choice are, too.
+    /// The number of tasks linearized, including those that need no choice.
     after: usize,
     state: State,
     class: u32,
-    /// Which candidates are left to try.
+    /// The next candidate to try. The range ends at `end`.
     next: usize,
     end: usize,
     first: usize,
-    /// Where the candidates of the node begin.
+    /// The index of the node's first candidate.
     begin: usize,
 }
 
@@ -78,31 +86,31 @@ pub(crate) struct Search<'a> {
     want: Vec<u32>,
     make: Vec<u32>,
     shun: Vec<u32>,
-    /// Tasks left that shun a value.
+    /// The number of remaining tasks that exclude a value.
     shy: usize,
     way: Way,
-    /// Per path: writes left that make a beginning of it.
+    /// Per path (a read's result): the number of remaining writes that produce a prefix of it.
     bases: Vec<u32>,
-    /// Per path: reads left that found it.
+    /// Per path: the number of remaining reads that returned it.
     readers: Vec<u32>,
-    /// Per effect: tasks left that have it.
+    /// Per effect: the number of remaining tasks that have it.
     supply: Vec<u32>,
-    /// Room to work in: the lengths of a value that can be reached.
+    /// Scratch space: which lengths of a value are reachable.
     lengths: Vec<bool>,
-    /// Tasks left that must be done and whose answer can be wrong.
+    /// The number of remaining required tasks whose response must be checked.
     bound: usize,
-    /// Reads and compare-and-sets left.
+    /// The number of remaining reads and compare-and-sets.
     looks: usize,
-    /// No read before this one is left.
+    /// All reads before this index are linearized.
     first_read: usize,
     candidates: Vec<u32>,
-    /// Per effect: the node that saw it last, and which candidate it was there.
+    /// Per effect: the last node that saw it, and its candidate index there.
     seen_effect: Vec<(u64, usize)>,
     node: u64,
-    /// Looks at the list that are not yet paid for.
+    /// List visits not yet charged to the budget.
     cost: u64,
     tried: Tried,
-    /// Everything that returned before this position can be explained.
+    /// All operations that returned before this position can be linearized.
     pub(crate) reached: i64,
 }
 
@@ -162,7 +170,7 @@ impl<'a> Search<'a> {
         search
     }
 
-    /// Takes a task into the tables, or out of them.
+    /// Adds a task to the counters (`by` = 1) or removes it (`by` = -1).
     fn count(&mut self, task: usize, by: i32) {
         let task = &self.plan.tasks[task];
         let add = |n: &mut u32| *n = n.wrapping_add_signed(by);
@@ -201,7 +209,7 @@ impl<'a> Search<'a> {
         self.prev[next as usize] = entry;
     }
 
-    /// The task comes next.
+    /// Linearizes `task` next and removes it from the list.
     fn lift(&mut self, task: u32) {
         let i = task as usize;
         self.release_waiting(i);
@@ -215,10 +223,10 @@ impl<'a> Search<'a> {
         self.count(i, -1);
     }
 
-    /// Takes back all tasks but the first `len`.
+    /// Backtracks until only the first `len` tasks are linearized.
     fn undo(&mut self, len: usize) {
         while self.trail.len() > len {
-            let task = self.trail.pop().expect("longer than len");
+            let task = self.trail.pop().expect("the trail is longer than `len`");
             let i = task as usize;
             if self.ret[i] != HEAD {
                 self.relink(self.ret[i]);
@@ -231,7 +239,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether there is an order; `None` if the budget does not suffice to tell.
+    /// Returns whether a linearization exists, or `None` if the budget runs out.
     pub(crate) fn run(&mut self, budget: &mut u64) -> Option<bool> {
         let mut frames = Vec::new();
         match self.enter(&mut frames, 0, (self.plan.init, self.plan.init_class), budget)? {
@@ -262,7 +270,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// What a task leads to; it is one of the candidates.
+    /// Returns the state and value class after applying the candidate `task`.
     fn applied(&self, task: u32, state: State, class: u32) -> (State, u32) {
         let task = &self.plan.tasks[task as usize];
         let made = task.makes.unwrap_or(class);
@@ -276,7 +284,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Does what needs no choice, and finds what may come next.
+    /// Enters a node: linearizes the tasks that need no choice and collects the candidates.
     fn enter(
         &mut self,
         frames: &mut Vec<Frame>,
@@ -291,7 +299,7 @@ impl<'a> Search<'a> {
             return Some(Step::Done);
         }
         let wanted = self.wanted(state, class);
-        // Where a value is shunned, a write that nobody reads may still be needed to end it later.
+        // While a value is excluded, an unread write may still be needed to overwrite it later.
         if !wanted && (self.plan.grows || self.shy == 0 || self.way == Way::Bold) {
             self.commit(frames);
         }
@@ -326,8 +334,8 @@ impl<'a> Search<'a> {
         Some(Step::Node)
     }
 
-    /// The state as what was tried remembers it. Those that nobody wants are alike; if nobody looks any
-    /// more, only the length counts.
+    /// Returns the state's key for the visited set. All unwanted states share one key. If no
+    /// observers remain, only the length matters.
     fn key(&self, state: State, wanted: bool) -> u128 {
         match wanted {
             false => 0,
@@ -336,7 +344,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether anybody left could use this value, or one that grows from it. In doubt it is wanted.
+    /// Whether a remaining task could use this value or an extension of it. Returns true if unsure.
     fn wanted(&mut self, state: State, class: u32) -> bool {
         if !self.plan.grows {
             return !self.idle(class);
@@ -349,12 +357,12 @@ impl<'a> Search<'a> {
         paths.into_iter().any(|(path, readers)| *readers > 0 && path.continues(state))
     }
 
-    /// Whether nobody left can tell this value from others like it.
+    /// Whether no remaining task wants or excludes this value class.
     fn idle(&self, class: u32) -> bool {
         self.want[class as usize] == 0 && self.shun[class as usize] == 0
     }
 
-    /// Whether nobody left could use what this task brought.
+    /// Whether no remaining task could use the value that `task` wrote.
     fn spent(&self, task: u32) -> bool {
         let task = &self.plan.tasks[task as usize];
         match self.plan.grows {
@@ -363,9 +371,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Nobody wants the present value. If nobody wants that of a node above any more either, nor anything
-    /// that was brought since, then all that came since can come first in every order that works,
-    /// so the other choices of that node and of those below it can do no better.
+    /// Prunes alternatives when the current value is unwanted. If an ancestor node's value and
+    /// everything written since are also unwanted, the tasks since that node can come first in any
+    /// valid order. The other choices of that node and its descendants can then do no better.
     fn commit(&mut self, frames: &mut [Frame]) {
         let mut top = self.trail.len();
         for i in (0..frames.len()).rev() {
@@ -386,7 +394,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Does all tasks that change nothing and may come now. The position of the first return left.
+    /// Linearizes all eligible tasks that leave the state unchanged. Returns the position of the
+    /// first remaining return.
     fn settle(&mut self, state: State) -> i64 {
         loop {
             let mut entry = self.next[HEAD as usize];
@@ -403,7 +412,7 @@ impl<'a> Search<'a> {
                     _ => false,
                 };
                 self.cost += 1;
-                // A lifted entry still knows who came after it.
+                // A lifted entry keeps its `next` link.
                 if fits && self.is_ready(task) {
                     self.lift(task);
                 }
@@ -416,7 +425,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Notes what may come next.
+    /// Appends the tasks that can be linearized next to `candidates`.
     fn choose(&mut self, state: State, class: u32) {
         self.node += 1;
         let mut entry = self.next[HEAD as usize];
@@ -437,13 +446,13 @@ impl<'a> Search<'a> {
                 self.candidates.push(task);
                 continue;
             }
-            // Where nobody looks any more, appends without an answer are all alike.
+            // Once no observers remain, indeterminate appends are interchangeable.
             let first = self.looks == 0 && !t.required;
             if first && matches!(t.kind, Kind::Append { .. }) && std::mem::replace(&mut spare, true)
             {
                 continue;
             }
-            // Values that nobody tells apart are one.
+            // Writes of values that no task distinguishes count as one effect.
             let blank = !self.plan.grows
                 && matches!(t.kind, Kind::Write(_))
                 && t.makes.is_some_and(|made| self.idle(made));
@@ -491,7 +500,7 @@ impl<'a> Search<'a> {
         !useless && (needed == 0 || made > 0)
     }
 
-    /// Whether an append that is left was told this position.
+    /// Whether a remaining append returned this position.
     fn awaited(&self, position: u64) -> bool {
         let told =
             |kind: &Kind| matches!(kind, Kind::Append { at: Some(at), .. } if *at == position);
@@ -499,7 +508,7 @@ impl<'a> Search<'a> {
         tasks.into_iter().any(|(t, done)| !done && told(&t.kind))
     }
 
-    /// Everything in an order that works, once no answer left can be wrong.
+    /// Returns a full linearization. Valid once no remaining response needs checking.
     pub(crate) fn order(&self) -> Vec<usize> {
         let tasks = &self.plan.tasks;
         let left = tasks.iter().zip(&self.done).filter(|(t, done)| t.required && !*done);

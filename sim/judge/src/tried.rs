@@ -1,20 +1,20 @@
-//! The memory of a search: 128-bit keys in an open table that grows by doubling. There is no removal, and
-//! no order that anybody could come to depend on. Zero marks an empty slot; a key of zero is taken
-//! for one. It stops growing at half a gigabyte: from then on what is new is not kept, and may
-//! be tried again. What a key means, and that equal keys mean equal nodes, is up to the search.
+//! The search's visited set: an open-addressing hash table of 128-bit keys that grows by doubling.
+//! It has no removal and no iteration order. Zero marks an empty slot, so key 0 is stored as 1.
+//! Growth stops at 512 MB, after which new keys are not stored and their nodes may be revisited.
+//! The search defines the keys and must ensure that equal keys mean equal nodes.
 
-/// What was tried: an open table of 128-bit keys.
+/// The set of visited search nodes, as 128-bit keys.
 #[derive(Default)]
 pub(crate) struct Tried {
     slots: Vec<u128>,
     len: usize,
 }
 
-/// The most slots.
+/// The maximum size of the table.
 const SLOTS: usize = 1 << 25;
 
 impl Tried {
-    /// Whether the key is new.
+    /// Inserts the key and returns whether it is new.
     pub(crate) fn add(&mut self, key: u128) -> bool {
         let key = key.max(1);
         if self.len * 2 >= self.slots.len() {
@@ -35,7 +35,7 @@ impl Tried {
         new
     }
 
-    /// Where the key is, or would be.
+    /// Returns the slot that holds the key, or the empty slot where it belongs.
     fn slot(&self, key: u128) -> usize {
         let mask = self.slots.len() - 1;
         let mut slot = (key >> 64) as usize & mask;

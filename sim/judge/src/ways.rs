@@ -1,30 +1,32 @@
-//! Several ways to search an order, each for a share of the budget, because a way that fails on one
-//! history is quick on another. Where answers depend on values being different, two cheaper questions
-//! come first. If the part cannot be explained without those answers, it cannot be with them. If an order
-//! is found although choices were dropped that might have been needed, it is an order all the same. For
-//! values that grow and are written the candidates are first tried by what pending reads found, then by
-//! their returns. Left out: clocks. A share is a number of looks at a list, so an answer is the same on
-//! every machine.
+//! Runs several search strategies, each with a fraction of the budget, because a strategy that is
+//! slow on one history is fast on another.
+//!
+//! If some responses depend on values being different, two cheaper searches run first. One drops
+//! those responses: if that history is not linearizable, neither is the original. The other prunes
+//! too aggressively, but any order it finds is valid. For values that are both appended to and
+//! overwritten, candidates are ordered first by pending reads, then by their returns.
+//!
+//! Budgets count list visits rather than time, so the result is the same on every host.
 
 use crate::history::Part;
 use crate::plan::{Plan, ProgramOrder};
 use crate::search::{Search, Way};
 
-/// What the search came to.
+/// The result of a linearizability search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// The sources of tasks in an order that explains every answer.
+    /// A linearization, as the tasks' operation indices.
     Order(Vec<usize>),
-    /// There is none. Everything that returned before this position can be explained.
+    /// No linearization exists. All operations that returned before `reached` can be linearized.
     None { reached: i64 },
-    /// The budget is used up.
+    /// The budget ran out before a verdict.
     Budget,
 }
 
-/// The part of the budget that goes to cheaper questions: one of so many.
+/// Each cheaper search gets the budget divided by this number.
 const SHARE: u64 = 4;
 
-/// Searches an order. Takes what it costs out of `budget`.
+/// Searches for a linearization and subtracts the cost from `budget`.
 pub(crate) fn search(part: &Part, order: &ProgramOrder, budget: &mut u64) -> Found {
     let plan = Plan::of(part, order);
     if let Some(reached) = plan.hopeless() {
@@ -54,7 +56,7 @@ pub(crate) fn search(part: &Part, order: &ProgramOrder, budget: &mut u64) -> Fou
     }
 }
 
-/// Searches for a share of the budget, and leaves the rest of it.
+/// Searches at a cost of at most `limit`, and subtracts the actual cost from `budget`.
 fn within(share: u64, plan: &Plan, way: Way, budget: &mut u64) -> Found {
     let mut left = share;
     let found = run(plan, way, &mut left);

@@ -1,8 +1,7 @@
-//! The search against brute force: every order that respects real time, with every choice of the operations
-//! whose outcome nobody knows, on whole histories without a word about keys being independent.
-//! Ruling, length
-//! of the shortest failing prefix and offending operation must be the same. `JUDGE_HISTORIES=100000` makes
-//! it a hundred thousand.
+//! Compares the search with brute force, which tries every order consistent with real time and
+//! every subset of the indeterminate operations, without partitioning by key. The verdict, the
+//! shortest failing prefix and the offending operation must match. Set `JUDGE_HISTORIES=100000` to
+//! check 100,000 histories.
 
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -11,14 +10,14 @@ use crate::generate::{Rng, apply, small};
 
 type States = BTreeMap<String, Value>;
 
-/// Whether some order explains the events up to `last`. Positions are those of a line.
+/// Whether the events up to position `last` of a JSONL history are linearizable.
 fn explained(line: &Value, last: i64) -> bool {
     let called = |op: &&Value| op["status"] != "fail" && op["call"].as_i64().unwrap() <= last;
     let ops: Vec<&Value> = line["ops"].as_array().unwrap().iter().filter(called).collect();
     permute(line, &ops, last, &mut vec![false; ops.len()], &States::new())
 }
 
-/// Where the operation has to be done by.
+/// Returns the position by which the operation must take effect, if any.
 fn end(op: &Value, last: i64) -> Option<i64> {
     let ret = op["ret"].as_i64()?;
     (op["status"] == "ok" && ret <= last).then_some(ret)
@@ -62,7 +61,7 @@ fn permute(line: &Value, ops: &[&Value], last: i64, done: &mut [bool], states: &
     false
 }
 
-/// All positions of events, and which operation returns there.
+/// Maps each event position to the id of the operation that returns there, or null for a call.
 fn events(line: &Value) -> BTreeMap<i64, Value> {
     let mut events = BTreeMap::new();
     for op in line["ops"].as_array().unwrap() {
@@ -89,7 +88,7 @@ fn search_and_brute_force_agree() {
             true => ("linearizable", None, None),
             false => {
                 let first = events.iter().zip(1..).find(|((at, _), _)| !explained(&line, **at));
-                let ((_, op), count) = first.expect("the whole cannot be explained");
+                let ((_, op), count) = first.expect("the full history is not linearizable");
                 ("violated", Some(count), Some(op.clone()))
             }
         };

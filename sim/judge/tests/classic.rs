@@ -1,4 +1,4 @@
-//! Histories of textbooks, models, bad lines and the anomalies of partitioned logs, each told in a few words.
+//! Short example histories: textbook cases, each model, malformed lines and Kafka anomalies.
 
 use judge::{Judgement, parse};
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ fn judged(model: &str, init: Value, text: &str) -> Judgement {
     parse(&line.to_string()).expect("a history").judge(judge::BUDGET)
 }
 
-/// `linearizable`, or where it is violated.
+/// Returns the verdict, or for a violation the offending operation and the prefix length.
 fn verdict(model: &str, init: Value, text: &str) -> String {
     let judged = judged(model, init, text);
     match (judged.prefix_events, judged.op) {
@@ -37,12 +37,12 @@ fn verdict(model: &str, init: Value, text: &str) -> String {
 
 #[test]
 fn registers() {
-    // A write that overlaps two reads of one client: the second may not go back.
+    // A write overlaps two reads by one client. The second read must not return the older value.
     let there_and_back = "w a write [1] null 0..9\nr b read [] 1 1..2\ns b read [] 0 3..4";
     assert_eq!(verdict("register", json!(0), there_and_back), "s 5");
     let once = "w a write [1] null 0..9\nr b read [] 0 1..2\ns b read [] 1 3..4";
     assert_eq!(verdict("register", json!(0), once), "linearizable");
-    // A write of unknown outcome may come late, but once only.
+    // An indeterminate write may take effect late, but only once.
     let late =
         "w a write [1] null 0..?\nx b write [2] null 1..2\nr b read [] 2 3..4\ns b read [] 1 5..6";
     assert_eq!(verdict("register", json!(0), late), "linearizable");
@@ -64,7 +64,7 @@ fn compare_and_set() {
 }
 
 #[test]
-fn keys_that_grow() {
+fn kv_appends() {
     let texts =
         "a a append [\"x\"] null 0..3\nb b append [\"y\"] null 1..2\ng a get [] \"yx\" 4..5";
     assert_eq!(verdict("kv", Value::Null, texts), "linearizable");
@@ -96,7 +96,7 @@ fn anomalies(text: &str) -> String {
 const SENT: &str = "a p send [0,10] 0 0..1\nb p send [0,11] 1 2..3\nc p send [0,12] 3 4..5\n";
 
 #[test]
-fn anomalies_of_partitions() {
+fn kafka_anomalies() {
     let polls = |text: &str| anomalies(&format!("{SENT}{text}"));
     assert_eq!(polls("x q poll [] [[0,0,10],[0,1,11],[0,3,12]] 6..7"), "");
     assert_eq!(polls("x q poll [] [[0,0,10],[0,1,11]] 6..7"), "unseen by x at 8");
@@ -116,11 +116,12 @@ fn anomalies_of_partitions() {
     assert_eq!(anomalies("a p send [0,10] null 0..?"), "");
 }
 
-/// What a lost answer may have brought was not passed over; going back stays wrong. A record that others
-/// saw later dates the anomaly, and the operation that saw it is the one that is named.
+/// Records that an indeterminate poll may have returned do not count as skipped, but going
+/// backwards is still an anomaly. If another client sees a skipped record later, the anomaly is
+/// attributed to that poll.
 #[test]
-fn polls_of_unknown_outcome_and_what_is_known_later() {
-    // Of unknown outcome, so that nothing is said of whether they were seen.
+fn indeterminate_polls_and_late_evidence_of_skips() {
+    // The sends are indeterminate, so they need not be seen.
     let sent = "a p send [0,10] null -9..?\nb p send [0,11] null -8..?\nc p send [0,12] null -7..?\n\
                 d p send [0,13] null -6..?\ne p send [0,14] null -5..?";
     let late = "y r poll [] [[0,1,11]] 8..9";
@@ -140,13 +141,13 @@ fn polls_of_unknown_outcome_and_what_is_known_later() {
     assert_eq!(poll(&format!("{other}z q poll [] [[0,2,12]] 4..5")), "poll-skip by y at 12");
 }
 
-/// A log has what was sent to it and ends behind it; a record that was not there was made up.
+/// A log holds only records that were sent to it, and ends after the last of them.
 #[test]
-fn nobody_reads_what_was_never_sent_or_lies_beyond_the_end() {
+fn polling_unsent_or_beyond_end_records_is_an_anomaly() {
     let polls = |text: &str| anomalies(&format!("{SENT}{text}"));
     let all = "x q poll [] [[0,0,10],[0,1,11],[0,3,12]";
     assert_eq!(polls(&format!("{all},[0,4,13]] 6..7")), "unsent by x at 8");
-    // Sent elsewhere, sent later, or sent in vain.
+    // Sent to another partition, sent later, or the send failed.
     assert_eq!(polls(&format!("{all},[1,0,10]] 6..7")), "unsent by x at 8");
     let later = format!("{all},[0,4,13]] 6..7\nd p send [0,13] 4 8..9");
     assert_eq!(polls(&later), "unsent beyond-end by x at 8");
@@ -158,14 +159,14 @@ fn nobody_reads_what_was_never_sent_or_lies_beyond_the_end() {
     let line = json!({"id": 1, "model": "kafka", "ops": failed}).to_string();
     let judged = parse(&line).unwrap().judge(judge::BUDGET);
     assert_eq!(judge::kafka::names(&judged.anomalies), ["unsent"]);
-    // The log had ended below what was polled: the next send came there, or lower.
+    // The log ended below the polled offset, because the next send got that offset or a lower one.
     let cut = format!("{all}] 6..7\nd p send [0,13] 2 8..9\ny r poll [] [[0,2,13]] 10..11");
     assert!(polls(&cut).contains("beyond-end"), "{}", polls(&cut));
 }
 
-/// Two objects that would clash if they were one.
+/// The operations on the two objects would conflict if they were on one object.
 #[test]
-fn a_key_tells_objects_apart_in_every_model() {
+fn keys_separate_objects_in_every_model() {
     let of = |model: &str, init: Value, text: &str| {
         let mut ops = ops(text);
         for op in ops.as_array_mut().unwrap() {
@@ -192,7 +193,8 @@ fn a_key_tells_objects_apart_in_every_model() {
     assert_eq!(of("kafka", Value::Null, &topics.replace("b1", "a3")), Ok("violated"));
 }
 
-/// Keys of kafka operations: topics, unless an operation without one speaks of the same partition.
+/// The key of a Kafka operation is its topic, unless an operation without a key uses the same
+/// partition.
 #[test]
 fn polls_name_several_topics_and_records_may_have_keys() {
     let of = |text: &str, keys: &[(&str, &str)]| {
@@ -218,9 +220,9 @@ fn polls_name_several_topics_and_records_may_have_keys() {
     assert_eq!(of(&records, &[("a", "t")]), "", "some records have no key");
 }
 
-/// Clients say so of sends with acks=0.
+/// Clients report a negative offset for sends with acks=0.
 #[test]
-fn an_offset_below_0_is_none() {
+fn negative_offset_means_no_offset() {
     for none in ["-1", "-1001", "null"] {
         let sends = format!("a p send [0,10] {none} 0..1\nb p send [0,11] {none} 2..3\n");
         assert_eq!(anomalies(&format!("{sends}x q poll [] [[0,0,10],[0,1,11]] 4..5")), "");
@@ -230,9 +232,9 @@ fn an_offset_below_0_is_none() {
     assert!(parse(&line).err().unwrap().contains("-1 is not an offset"));
 }
 
-/// An idempotent producer is answered with the place that the record got at first.
+/// An idempotent producer's retry returns the record's original offset.
 #[test]
-fn what_is_sent_again_may_lie_where_it_lay() {
+fn retried_send_may_keep_its_original_offset() {
     let first = "a p send [0,10] null 0..?\n";
     let polled = "x q poll [] [[0,0,10]] 1..2\nb p send [0,10] 0 3..4";
     assert_eq!(anomalies(&format!("{first}{polled}")), "");
@@ -248,7 +250,7 @@ fn what_is_sent_again_may_lie_where_it_lay() {
 }
 
 #[test]
-fn bad_lines_say_what_is_wrong() {
+fn malformed_lines_give_specific_errors() {
     let op = |change: &str| {
         let op =
             json!({"id": 1, "f": "read", "in": [], "out": 1, "call": 0, "ret": 1, "status": "ok"});
@@ -284,7 +286,7 @@ fn bad_lines_say_what_is_wrong() {
 }
 
 #[test]
-fn a_budget_that_is_used_up_says_so() {
+fn exhausted_budget_gives_unknown_verdict() {
     let text = "w a write [1] null 0..9\nr b read [] 1 1..2\ns b read [] 0 3..4";
     let line = json!({"id": 1, "model": "register", "init": 0, "ops": ops(text)});
     let judged = parse(&line.to_string()).unwrap().judge(1);

@@ -1,5 +1,5 @@
-//! Histories that are hard to judge are decided within the default budget: many clients at once, few keys,
-//! values that repeat, outcomes that nobody knows. With `--nocapture` it prints what each took.
+//! Hard histories are decided within the default budget: many concurrent clients, few keys,
+//! repeated values and indeterminate operations. Run with `--nocapture` to see the timings.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -20,7 +20,7 @@ const BASE: Shape = Shape {
     eager: 85,
 };
 
-/// Verdicts of a shape under some seeds.
+/// Counts the verdicts on `seeds` histories of one shape.
 fn verdicts(name: &str, shape: &Shape, seeds: u64) -> BTreeMap<&'static str, u64> {
     let mut verdicts = BTreeMap::new();
     let mut worst = 0;
@@ -40,7 +40,7 @@ fn verdicts(name: &str, shape: &Shape, seeds: u64) -> BTreeMap<&'static str, u64
 fn none_unknown(name: &str, shape: Shape) {
     for wrong in [0, 1, 40] {
         let shape = Shape { wrong, ..shape.clone() };
-        let verdicts = verdicts(&format!("{name}, {wrong} answers changed"), &shape, 20);
+        let verdicts = verdicts(&format!("{name}, {wrong} responses corrupted"), &shape, 20);
         assert_eq!(verdicts.get("unknown"), None, "{name}");
         if wrong == 0 {
             assert_eq!(verdicts.get("violated"), None, "{name}");
@@ -49,17 +49,17 @@ fn none_unknown(name: &str, shape: Shape) {
 }
 
 #[test]
-fn one_key_of_fifty_clients() {
+fn one_key_with_fifty_clients_is_decided() {
     none_unknown("puts and appends of distinct texts to one key", BASE);
 }
 
 #[test]
-fn several_keys_of_fifty_clients() {
+fn several_keys_with_fifty_clients_are_decided() {
     none_unknown("puts and appends to ten keys", Shape { keys: 10, ..BASE });
 }
 
 #[test]
-fn values_that_repeat() {
+fn repeated_values_are_decided() {
     none_unknown(
         "puts and appends of five texts to ten keys",
         Shape { keys: 10, values: 5, ..BASE },
@@ -67,27 +67,27 @@ fn values_that_repeat() {
 }
 
 #[test]
-fn registers_of_fifty_clients() {
+fn registers_with_fifty_clients_are_decided() {
     let register = Shape { model: "register", ..BASE };
     none_unknown("distinct values", register.clone());
     none_unknown("three values", Shape { values: 3, ..register });
 }
 
 #[test]
-fn logs_of_fifty_clients() {
+fn logs_with_fifty_clients_are_decided() {
     let log = Shape { model: "log", ..BASE };
     none_unknown("distinct items", log.clone());
     none_unknown("three items", Shape { values: 3, ..log });
 }
 
 #[test]
-fn compare_and_set_of_ten_clients() {
+fn cas_with_ten_clients_is_decided() {
     let cas = Shape { model: "cas-register", clients: 10, values: 5, reads: 40, ..BASE };
     none_unknown("five values", cas);
 }
 
 #[test]
-fn compare_and_set_of_many_clients() {
+fn cas_with_many_clients_is_decided() {
     let cas = Shape { model: "cas-register", values: 5, reads: 35, unknown: 20, ..BASE };
     let ten = Shape { clients: 10, ops: 400, ..cas.clone() };
     let fifty = Shape { unknown: 10, ..cas };

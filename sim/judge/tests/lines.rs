@@ -1,12 +1,12 @@
-//! A file of histories is untrusted: whatever a line holds, the answer is a history or one sentence, and a
-//! history that was read can be judged.
+//! History files are untrusted. Any line must parse to a history or a one-sentence error, and any
+//! parsed history can be checked.
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use crate::generate::{Rng, small};
 
-/// Reads and judges. The error is what was said of the line.
+/// Parses and checks a line. Returns the parse error, if any.
 fn takes(line: &str) -> Result<(), String> {
     let history = judge::parse(line)?;
     let judgement = history.judge(20_000);
@@ -15,7 +15,7 @@ fn takes(line: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// What the format is made of.
+/// The format's field names and keywords.
 const WORDS: [&str; 31] = [
     "id",
     "model",
@@ -50,12 +50,12 @@ const WORDS: [&str; 31] = [
     "any",
 ];
 
-/// The words that the format knows, and some that it does not.
+/// Generates the format's keywords and some arbitrary strings.
 fn word() -> impl Strategy<Value = String> {
     prop_oneof![4 => prop::sample::select(&WORDS[..]).prop_map(str::to_string), 1 => any::<String>()]
 }
 
-/// Any JSON, of these words.
+/// Generates arbitrary JSON from those strings.
 fn json_value() -> impl Strategy<Value = Value> {
     let number = prop_oneof![(0_i64..6).prop_map(Value::from), any::<i64>().prop_map(Value::from)];
     let leaf = prop_oneof![
@@ -75,7 +75,7 @@ fn json_value() -> impl Strategy<Value = Value> {
     })
 }
 
-/// A history of right form with some field or other replaced.
+/// Generates a well-formed history with some fields replaced.
 fn bent() -> impl Strategy<Value = Value> {
     let place = (any::<prop::sample::Index>(), word(), json_value());
     (any::<u64>(), prop::collection::vec(place, 0..4)).prop_map(|(seed, changes)| {
@@ -86,7 +86,7 @@ fn bent() -> impl Strategy<Value = Value> {
                 Some(op) => &mut line["ops"][op],
                 None => &mut line,
             };
-            // An operation that was bent before may be no object any more.
+            // An earlier mutation may have replaced the operation with a non-object.
             if let Value::Object(fields) = place {
                 fields.insert(word, value);
             }
@@ -99,24 +99,24 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn no_text_is_too_much(line in any::<String>()) {
+    fn arbitrary_text_does_not_panic(line in any::<String>()) {
         let _ = takes(&line);
     }
 
     #[test]
-    fn nor_is_any_json(value in json_value(), ops in prop::collection::vec(json_value(), 0..4)) {
+    fn arbitrary_json_does_not_panic(value in json_value(), ops in prop::collection::vec(json_value(), 0..4)) {
         let _ = takes(&value.to_string());
         let line = json!({"id": 1, "model": value, "ops": ops});
         let _ = takes(&line.to_string());
     }
 
     #[test]
-    fn nor_a_history_with_a_field_too_strange(line in bent()) {
+    fn mutated_fields_do_not_panic(line in bent()) {
         let _ = takes(&line.to_string());
     }
 
     #[test]
-    fn nor_a_history_that_was_cut_and_patched(
+    fn spliced_history_does_not_panic(
         seed: u64, cut in any::<prop::sample::Index>(), patch: String, skip in 0_usize..4,
     ) {
         let line = small(&mut Rng(seed)).to_string();
@@ -130,13 +130,13 @@ proptest! {
 }
 
 #[test]
-fn what_is_too_deep_or_too_long_is_refused() {
+fn deep_nesting_is_rejected_and_extreme_positions_are_accepted() {
     let deep = format!("{{\"id\": 1, \"x\": {}{}}}", "[".repeat(10_000), "]".repeat(10_000));
     assert!(takes(&deep).unwrap_err().starts_with("not JSON"));
     for call in [i64::MIN, i64::MAX - 1] {
         let op =
             json!({"id": 1, "f": "read", "in": [], "call": call, "ret": i64::MAX, "status": "ok"});
         let line = json!({"id": 1, "model": "register", "ops": [op]});
-        takes(&line.to_string()).expect("the ends of the order are positions, too");
+        takes(&line.to_string()).expect("extreme i64 values are valid positions");
     }
 }

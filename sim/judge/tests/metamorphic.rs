@@ -1,5 +1,6 @@
-//! What must not change a verdict: other names for values, clients and keys, stretched positions, failed
-//! operations left out, two histories of one key put together as two keys of one history.
+//! Transformations that must not change a verdict: renaming values, clients and keys, stretching
+//! positions, removing failed operations, and merging two single-key histories into one with two
+//! keys.
 
 use judge::{Judgement, Ruling};
 use serde_json::{Value, json};
@@ -11,14 +12,14 @@ fn judged(line: &Value) -> Judgement {
     history.judge(judge::BUDGET)
 }
 
-/// Every operation changed.
+/// Returns the history with `change` applied to every operation.
 fn mapped(line: &Value, change: impl Fn(&mut Value)) -> Value {
     let mut line = line.clone();
     line["ops"].as_array_mut().unwrap().iter_mut().for_each(change);
     line
 }
 
-/// A value under another name; appending still means the same.
+/// Renames a value in a way that preserves the meaning of appends.
 fn renamed(value: &Value) -> Value {
     let letter =
         |c: char| if c.is_ascii_lowercase() { (b'z' - (c as u8 - b'a')) as char } else { c };
@@ -35,7 +36,7 @@ fn lines() -> impl Iterator<Item = Value> {
 }
 
 #[test]
-fn values_clients_and_keys_have_any_names() {
+fn renaming_values_clients_and_keys_preserves_the_verdict() {
     for line in lines() {
         let mut other = mapped(&line, |op| {
             op["in"] = renamed(&op["in"]);
@@ -72,7 +73,7 @@ fn only_the_order_of_positions_counts() {
 }
 
 #[test]
-fn what_failed_can_be_left_out() {
+fn removing_failed_operations_preserves_the_verdict() {
     for line in lines() {
         let mut other = line.clone();
         other["ops"].as_array_mut().unwrap().retain(|op| op["status"] != "fail");
@@ -112,7 +113,7 @@ fn keys_are_independent() {
             op["ret"] = op["ret"].as_i64().map_or(Value::Null, |at| json!(at * 2 + 1));
         });
         both["ops"].as_array_mut().unwrap().extend(other["ops"].as_array().unwrap().clone());
-        // One history has one word on what null says.
+        // A history has only one `nil_read` setting.
         let mut a = a;
         let mut b = b;
         a["nil_read"] = json!("absent");

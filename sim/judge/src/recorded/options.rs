@@ -1,32 +1,32 @@
-//! What a recorded history does not say of itself: its model, if the operations leave doubt, its first
-//! value, how much was promised, and what its recorder meant by a failure and by nil. The defaults are those
-//! under which most recorders write: what failed did not happen, and nil is the absence of a value.
+//! Options for checking a recorded history: its model, initial value and consistency level, and the
+//! meaning of a failure and of nil. The defaults match most recorders: a failed operation did not
+//! take effect, and nil means no value.
 
 use crate::datum::Datum;
 
-/// What the operations mean.
+/// The data type that defines the semantics of the operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Model {
     /// Reads and writes of one value.
     Register,
-    /// Also compare-and-set.
+    /// A register that also supports compare-and-set.
     CasRegister,
-    /// Reads and writes of several values in one step.
+    /// Atomic reads and writes of several registers.
     MultiRegister,
-    /// A set that only grows.
+    /// A grow-only set.
     Set,
-    /// A number that is added to.
+    /// A counter with adds and reads.
     Counter,
-    /// First in, first out.
+    /// A FIFO queue.
     Queue,
     /// A lock.
     Mutex,
     /// A list that is appended to and read whole.
     Log,
-    /// Partitions that are sent to and polled.
+    /// Kafka-style partitions with sends and polls.
     Kafka,
-    /// Keys, one by one or in ranges.
+    /// A key-value store with single-key operations and range reads.
     Kv,
     /// Transactions on lists.
     ListAppend,
@@ -35,7 +35,7 @@ pub enum Model {
 }
 
 impl Model {
-    /// All, with their names.
+    /// Every model, with its name.
     pub const ALL: &[(&str, Model)] = &[
         ("register", Model::Register),
         ("cas-register", Model::CasRegister),
@@ -51,32 +51,32 @@ impl Model {
         ("rw-register", Model::RwRegister),
     ];
 
-    /// Its name.
+    /// The model's name.
     pub fn word(self) -> &'static str {
         named(Model::ALL, self)
     }
 }
 
-/// How much a system promises.
+/// The consistency level to check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Consistency {
-    /// One order that keeps to real time; of transactions, strict serializability.
+    /// A total order consistent with real time. For transactions, strict serializability.
     Linearizable,
-    /// One order of transactions.
+    /// A total order of transactions.
     Serializable,
     /// Transactions read from snapshots, and those that overlap write different keys.
     SnapshotIsolation,
-    /// Transactions see only what was committed.
+    /// Transactions see only committed writes.
     ReadCommitted,
-    /// In the end nothing is lost, and nothing made up.
+    /// The final state has no lost and no unexpected values.
     Eventual,
     /// The `ok` reads marked `:final?` reflect every acknowledged write. Other reads are not judged.
     Durable,
 }
 
 impl Consistency {
-    /// All, with their names.
+    /// Every level, with its name.
     pub const ALL: &[(&str, Consistency)] = &[
         ("linearizable", Consistency::Linearizable),
         ("strict-serializable", Consistency::Linearizable),
@@ -87,7 +87,7 @@ impl Consistency {
         ("durable", Consistency::Durable),
     ];
 
-    /// Its name.
+    /// The level's name.
     pub fn word(self) -> &'static str {
         named(Consistency::ALL, self)
     }
@@ -97,21 +97,21 @@ fn named<T: PartialEq>(all: &[(&'static str, T)], one: T) -> &'static str {
     all.iter().find(|(_, each)| *each == one).map_or("", |(word, _)| word)
 }
 
-/// How a history is to be judged.
+/// Options for checking a history.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
-    /// Without one the operations tell it.
+    /// The model. If `None`, it is inferred from the operations.
     pub model: Option<Model>,
-    /// The value of every key before all operations.
+    /// The initial value of every key.
     pub init: Option<Datum>,
-    /// Without one, what the model's usual checker asks for.
+    /// The level to check. If `None`, the level of the model's usual checker.
     pub consistency: Option<Consistency>,
-    /// Whether a compare-and-set that failed was carried out, and found another value.
+    /// Whether a failed compare-and-set means that it ran and found a different value.
     pub failed_cas_compared: bool,
-    /// Whether a read of nil says nothing.
+    /// Whether a read of nil matches any value.
     pub nil_reads_any: bool,
-    /// In looks at a list of events.
+    /// The search budget, in visits to entries of the event list.
     pub budget: u64,
 }
 

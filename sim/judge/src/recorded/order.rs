@@ -1,10 +1,11 @@
-//! The search for an order of operations that touch more than one value: Wing and Gong's, with Lowe's
-//! memory of what was tried, over an ordered map that is changed in place and changed back. A set is its
-//! keys, a counter one entry, a queue the entries from its head on.
+//! Linearizability search for operations that touch several values: Wing and Gong's algorithm with
+//! Lowe's cache of visited configurations. The state is an ordered map with an undo log. A set is
+//! stored as its keys, a counter as one entry, and a queue as consecutive entries.
 //!
-//! Who must return first is tried first, and what may never have happened last. An operation that only
-//! looks and finds what is there comes at once. Of operations that do the same, one is tried. Left out: the
-//! pruning of `crate::search`, so many operations of unknown outcome can use up the budget.
+//! Operations are tried in order of their returns, with indeterminate ones last. A read-only
+//! operation that matches the state is linearized immediately. Only one of several identical
+//! operations is tried. The pruning of `crate::search` is not implemented here, so many
+//! indeterminate operations can exhaust the budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,29 +13,30 @@ use super::view::{NO_ORDER, Outcome, View};
 use crate::datum::{Datum, State, mix};
 use crate::tried::Tried;
 
-/// What a step costs, in looks at a list of events.
+/// The cost of a step, in visits to entries of the event list.
 const STEP: u64 = 40;
 
-/// A part of an operation.
+/// A condition on the map, or a change to it, within an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Is(Datum, Datum),
     IsNot(Datum, Datum),
-    /// From a key up to another and without it, absent for no bound, there are just these entries.
+    /// The half-open key range holds exactly these entries. An absent bound means unbounded.
     Range(Datum, Datum, Vec<(Datum, Datum)>),
     Put(Datum, Datum),
     Append(Datum, Datum),
     Add(Datum, i64),
     Enqueue(Datum),
-    /// The head is taken, and is this if that is known.
+    /// Removes the head, which must equal the value if one is given.
     Dequeue(Option<Datum>),
 }
 
-/// Steps that happen at once.
+/// An operation to linearize, as steps that take effect atomically.
 pub(crate) struct Task<'a> {
     pub view: View<'a>,
     pub steps: Vec<Step>,
-    /// For an enqueue, between when its value leaves the queue: one that leaves later cannot come first.
+    /// For an enqueue, the interval in which its value is dequeued. A value dequeued later cannot
+    /// be enqueued first.
     pub leaves: (i64, i64),
 }
 
@@ -50,7 +52,7 @@ impl<'a> Task<'a> {
     }
 }
 
-/// The map, and how to change it back.
+/// The model state, with an undo log.
 struct Map<'a> {
     entries: BTreeMap<Datum, Datum>,
     /// The value of keys without an entry.
@@ -89,7 +91,7 @@ impl Map<'_> {
         }
     }
 
-    /// Whether the step can be taken.
+    /// Applies the step. Returns false if its condition does not hold.
     fn step(&mut self, step: &Step) -> bool {
         self.cost += STEP;
         match step {
@@ -126,13 +128,13 @@ impl Map<'_> {
 struct Search<'a> {
     tasks: &'a [Task<'a>],
     map: Map<'a>,
-    /// The tasks that are left: by their calls, by their returns, by when their values have left.
+    /// The remaining tasks, ordered by call, by return, and by the end of their dequeue interval.
     left: [BTreeSet<(i64, usize)>; 3],
     bits: u128,
 }
 
 impl Search<'_> {
-    /// A task that was left is done, or the other way round.
+    /// Toggles a task between remaining and linearized.
     fn flip(&mut self, i: usize) {
         let task = &self.tasks[i];
         self.bits ^= mix(mix(0x000b_1750, i as u64), 1);
@@ -145,7 +147,7 @@ impl Search<'_> {
         }
     }
 
-    /// What may come before a return, the most promising last.
+    /// Returns the tasks that can be linearized before position `ret`, the most promising last.
     fn candidates(&mut self, ret: i64) -> Vec<usize> {
         let tasks = self.tasks;
         let gone = self.left[2].first().map_or(i64::MAX, |(at, _)| *at);
@@ -168,12 +170,13 @@ impl Search<'_> {
         changing
     }
 
-    /// Nothing if there is an order, else the task whose return none gets beyond. An error if the budget
-    /// is used up.
+    /// Returns `None` if a linearization exists, or else the task whose return no order gets past.
+    /// Fails if the budget is exhausted.
     fn run(&mut self, budget: u64) -> Result<Option<usize>, ()> {
         let Some(mut furthest) = self.left[1].first().copied() else { return Ok(None) };
         let mut tried = Tried::default();
-        // Per node: the candidates left, the task that led to it, and how many changes were before that.
+        // Per node: its remaining candidates, the task that led to it, and the undo log's length
+        // before that task.
         let mut path = vec![(self.candidates(furthest.0), None, 0)];
         while let Some((candidates, by, before)) = path.last_mut() {
             if self.map.cost > budget {
@@ -203,7 +206,7 @@ impl Search<'_> {
     }
 }
 
-/// Leaves out writes that may not have happened and that nobody found, where that can make no difference.
+/// Drops indeterminate writes that no read observed, if that cannot change the verdict.
 fn drop_unseen(tasks: &mut Vec<Task<'_>>) {
     let mut seen = BTreeSet::new();
     for step in tasks.iter().flat_map(|task| &task.steps) {
@@ -223,7 +226,8 @@ fn drop_unseen(tasks: &mut Vec<Task<'_>>) {
     tasks.retain(|_| keep.next().unwrap_or(true));
 }
 
-/// Looks for an order of the tasks on a map that begins with these entries, and `init` for other keys.
+/// Searches for a linearization of `tasks`. The map starts with `entries`, and other keys hold
+/// `init`.
 pub(crate) fn check(
     mut tasks: Vec<Task<'_>>,
     (entries, init): (&BTreeMap<Datum, Datum>, &Datum),

@@ -1,30 +1,32 @@
-//! A picture in text of the operations round a failure: a lane for each process, a bar from call to return,
-//! the failing one drawn with `=` in a lane marked `!`. A bar that ends in `>` has no certain end. Events
-//! stand at equal distances, so the picture shows order and overlap. Left out: how long anything took.
+//! A text diagram of the operations around a violation, with a lane per process and a bar from each
+//! call to its return. The failing operation is drawn with `=` in a lane marked `!`. A bar that
+//! ends in `>` is indeterminate. Events are evenly spaced, so the diagram shows order and overlap,
+//! not duration.
 
 use crate::kafka::{Action, Anomaly, KafkaOp};
 
-/// Columns for all bars together.
+/// The total width of the bars, in columns.
 const WIDTH: usize = 88;
 
-/// An operation in a picture.
+/// An operation in a diagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bar {
-    /// Who asked.
+    /// The process that invoked the operation.
     pub process: String,
-    /// As the history names it.
+    /// The operation's id in the history.
     pub id: String,
-    /// What was asked for and what came back.
+    /// The request and its response.
     pub label: String,
     /// The position of its call.
     pub call: i64,
-    /// That of its return, unless it may take effect later.
+    /// The position of its return, or `None` if it may take effect later.
     pub end: Option<i64>,
-    /// Whether it is the one that cannot be explained.
+    /// Whether this operation causes the violation.
     pub failing: bool,
 }
 
-/// Somebody's text on one line of at most so many characters, with what would steer a terminal spelled out.
+/// Escapes terminal control characters in untrusted text and truncates it to one line of
+/// `max_chars` characters.
 pub fn tame(text: &str, most: usize) -> String {
     let mut tamed = Vec::new();
     for c in text.chars().take(most.saturating_add(1)) {
@@ -40,7 +42,7 @@ pub fn tame(text: &str, most: usize) -> String {
     tamed.into_iter().collect()
 }
 
-/// The lines of a picture.
+/// Renders the bars as the lines of a diagram.
 pub fn picture(bars: &[Bar]) -> Vec<String> {
     // At one position calls come first.
     let ends = |bar: &Bar| [Some((bar.call, false)), bar.end.map(|end| (end, true))];
@@ -55,7 +57,7 @@ pub fn picture(bars: &[Bar]) -> Vec<String> {
     for bar in bars {
         let from = column((bar.call, false));
         let to = bar.end.map_or(step * events.len(), |end| column((end, true)));
-        // A process that goes on beside an operation without an end gets a second lane.
+        // A process that continues after an indeterminate operation gets a second lane.
         let free =
             |lane: &(&str, bool, String)| lane.0 == bar.process && lane.2.chars().count() <= from;
         let at = lanes.iter().position(free).unwrap_or(lanes.len());
@@ -74,7 +76,7 @@ pub fn picture(bars: &[Bar]) -> Vec<String> {
     lanes.into_iter().map(line).collect()
 }
 
-/// A bar with so much room inside: for its label, or else for its id.
+/// Renders a bar with inner width `width`, showing its label if that fits, or else its id.
 fn drawn(bar: &Bar, room: usize) -> String {
     let names = [tame(&bar.label, WIDTH), format!("op {}", tame(&bar.id, 16)), tame(&bar.id, 16)];
     let name = names.into_iter().find(|name| name.chars().count() <= room).unwrap_or_default();
@@ -83,7 +85,8 @@ fn drawn(bar: &Bar, room: usize) -> String {
     format!("|{inside}{}", if bar.end.is_some() { '|' } else { '>' })
 }
 
-/// The operation that an anomaly of partitions is about, and those that were called last before its return.
+/// Returns bars for the operation that shows a Kafka anomaly and for the last operations invoked
+/// before it returned.
 pub fn round(ops: &[KafkaOp], anomaly: &Anomaly) -> Vec<Bar> {
     let Some(failing) = ops.iter().find(|op| op.id == anomaly.op) else { return Vec::new() };
     let before =

@@ -1,9 +1,11 @@
-//! A history that is taken in line by line. An `:invoke` opens an operation of its process; `:ok`, `:fail` or
-//! `:info` ends it. One that never ends, or whose process goes on without, may have happened. Events are
-//! numbered from 1 in the order of the file; those of the nemesis, and an `:info` that ends nothing, are
-//! passed over and not counted. A history has at most 4 million events in 1 GB of text.
+//! Reads a history line by line. An `:invoke` opens an operation of its process, and `:ok`, `:fail`
+//! or `:info` completes it. An operation is indeterminate if it never completes or its process
+//! invokes another first. Events are numbered from 1 in file order. Nemesis events and an `:info`
+//! that completes nothing are skipped and not counted. The limits are 4 million events and 1 GB of
+//! text.
 //!
-//! Left out: `:time`. Recorders write events in the order in which they happen, and only that counts.
+//! `:time` is ignored. Recorders write events in the order they happen, and only that order
+//! matters.
 
 use std::collections::BTreeMap;
 
@@ -17,23 +19,23 @@ use super::picture::tame;
 use crate::datum::Datum;
 use crate::history::Status;
 
-/// The most events.
+/// The maximum number of events in a history.
 const EVENTS: usize = 4_000_000;
-/// The most bytes of text.
+/// The maximum size of a history's text.
 const BYTES: u64 = 1 << 30;
 
-/// An operation, whatever it means.
+/// An operation, independent of any model.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
-    /// The `:index` of its invocation, or else the line of that.
+    /// The `:index` of its invocation, or else the invocation's line number.
     pub id: Value,
     pub process: String,
     pub f: String,
     pub key: Option<Datum>,
     pub input: Datum,
-    /// Absent unless it is ok.
+    /// The result, or absent unless the operation completed `ok`.
     pub output: Datum,
-    /// The numbers of its events.
+    /// The event number of the invocation. `ret` is that of the completion.
     pub call: i64,
     pub ret: Option<i64>,
     pub status: Status,
@@ -45,26 +47,27 @@ pub(crate) struct Call {
     pub after: Option<i64>,
 }
 
-/// The operations of a history, as far as it has been read.
+/// The operations of a history read so far.
 pub struct Recording {
     pub(crate) dialect: Dialect,
     parser: Parser,
     splitter: Splitter,
-    /// By their calls.
+    /// The operations, in invocation order.
     pub(crate) calls: Vec<Call>,
-    /// For each event its operation, and its line.
+    /// The operation index and line number of each event.
     pub(crate) events: Vec<(usize, u64)>,
-    /// The first values of single keys.
+    /// The initial values of individual keys.
     pub(crate) inits: BTreeMap<Datum, Datum>,
     open: BTreeMap<Option<String>, usize>,
     lines: u64,
     bytes: u64,
-    /// The length at which it was last judged while it grew.
+    /// The number of events at the last call to `watch`.
     pub(crate) watched: usize,
 }
 
 impl Recording {
-    /// An empty one, for lines of EDN, of JSON events or of a log, or for `push`.
+    /// Creates an empty recording, to be filled by `push` or with lines of EDN, JSON events or a
+    /// log.
     pub fn new(dialect: Dialect) -> Recording {
         Recording {
             dialect,
@@ -80,15 +83,16 @@ impl Recording {
         }
     }
 
-    /// Takes the next line, with its end.
+    /// Parses the next line, including its line terminator.
     ///
     /// # Errors
-    /// One sentence if it makes no sense. What was read before it can still be judged.
+    /// Returns a one-sentence message if the line is invalid. The earlier lines can still be
+    /// checked.
     pub fn line(&mut self, line: &str) -> Result<(), String> {
         self.lines += 1;
         self.bytes += line.len() as u64;
         if self.bytes > BYTES {
-            return Err(format!("more than {} GB of text", BYTES >> 30));
+            return Err(format!("the history exceeds the limit of {} GB of text", BYTES >> 30));
         }
         if self.dialect == Dialect::Json {
             return self.splitter.line(line)?.into_iter().try_for_each(|map| self.map(map));
@@ -107,11 +111,11 @@ impl Recording {
         self.event(Entry { process, value, ..Entry::new(Kind::named(told.kind)?, told.f) })
     }
 
-    /// Takes the next event, as `line` would take its `Entry::edn`. It counts as one line.
+    /// Appends an event, as `line` would for its `Entry::edn`. It counts as one line.
     ///
     /// # Errors
-    /// One sentence if an invocation lacks its value, or a completion matches no open invocation. The
-    /// events before it can still be judged.
+    /// Returns a one-sentence message if an invocation lacks its value, or a completion matches no
+    /// open invocation. The earlier events can still be checked.
     pub fn push(&mut self, mut entry: Entry) -> Result<(), String> {
         self.lines += 1;
         if entry.process.as_deref() == Some("nemesis") {
@@ -121,17 +125,17 @@ impl Recording {
         self.event(entry)
     }
 
-    /// How many events it has.
+    /// The number of events.
     pub fn events(&self) -> usize {
         self.events.len()
     }
 
-    /// Whether the lines so far end where a file may.
+    /// Whether the input so far is complete, with no unfinished form.
     pub fn whole(&self) -> bool {
         self.dialect == Dialect::Log || self.parser.whole() && self.splitter.whole()
     }
 
-    /// Whether its operations stand in a list, and that has ended.
+    /// Whether the operations are enclosed in a list that has been closed.
     pub fn closed(&self) -> bool {
         self.parser.closed || self.splitter.closed
     }
@@ -146,7 +150,7 @@ impl Recording {
             event.check_input()?;
         }
         if self.events.len() == EVENTS {
-            return Err(format!("more than {EVENTS} events"));
+            return Err(format!("the history exceeds the limit of {EVENTS} events"));
         }
         let at = self.events.len() as i64 + 1;
         let process = event.process.as_deref().unwrap_or("-").to_string();
@@ -162,7 +166,7 @@ impl Recording {
             let f = tame(&event.f, 24);
             return match status {
                 Status::Unknown => Ok(()),
-                _ => Err(format!("process {process} ends a `{f}` that it has not invoked")),
+                _ => Err(format!("process {process} completes a `{f}` that it has not invoked")),
             };
         };
         self.open.remove(&event.process);
@@ -179,7 +183,7 @@ impl Recording {
     fn invoke(&mut self, event: Entry, process: String, at: i64) -> Result<(), String> {
         let nameless = event.process.is_none();
         if nameless && self.open.contains_key(&None) {
-            return Err("operations overlap, and no `:process` tells them apart".to_string());
+            return Err("operations overlap but have no `:process` to distinguish them".to_string());
         }
         self.open.insert(event.process, self.calls.len());
         self.events.push((self.calls.len(), self.lines));
@@ -202,12 +206,12 @@ impl Recording {
 }
 
 impl Call {
-    /// How a sentence names it.
+    /// The operation's id, escaped for use in messages.
     pub(crate) fn name(&self) -> String {
         tame(&self.id.as_str().map_or_else(|| self.id.to_string(), str::to_string), 24)
     }
 
-    /// What to say of it when it has no meaning in a model.
+    /// Formats the error for an operation that is invalid in the model.
     pub(crate) fn wrong(&self, why: &str) -> String {
         let value = if items(&self.output).is_empty() { &self.input } else { &self.output };
         format!("op {}, `{} {}`: {why}", self.name(), tame(&self.f, 24), brief(value))

@@ -1,10 +1,12 @@
-//! The verdict on a recorded history, and the shortest prefix that shows it. A finding that lasts is in every
-//! longer prefix too, so the first event with which one appears is found by bisection, beginning where the
-//! model suspects it. A finding that holds only because the history ends is dated by its model. If the budget
-//! runs out on the way, the prefix is the shortest that is known to fail.
+//! The verdict on a recorded history, and its shortest failing prefix.
 //!
-//! A history that grows is judged anew, for findings that last, whenever it is longer by half, which costs
-//! three times what judging it once does. Left out: keeping a search from one time to the next.
+//! A permanent finding also appears in every longer prefix, so its first event is found by
+//! bisection, starting at the model's estimate. For a finding that holds only because the history
+//! ends, the model supplies the event. If the budget runs out, the result is the shortest prefix
+//! known to fail.
+//!
+//! A growing history is rechecked for permanent findings each time it grows by half, which costs
+//! three times as much as one check. Search state is not reused between checks.
 
 use serde_json::Value;
 
@@ -21,25 +23,26 @@ use crate::judgement::Ruling;
 
 /// The note on a history that offers nothing to check.
 const NOTHING_SUCCEEDED: &str = "no operation succeeded, so nothing was checked";
-/// Operations shown that ended before the failing one began, and that overlap it.
+/// The maximum number of operations shown that precede the failing one. `MAX_CONCURRENT` limits
+/// those that overlap it.
 const BEFORE: usize = 4;
 const BESIDE: usize = 12;
 
-/// All that is said of a history.
+/// The result of checking a history.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Report {
-    /// As what it was judged.
+    /// The model that the history was checked against.
     pub model: Model,
-    /// `Linearizable` if nothing is wrong, whatever was looked for.
+    /// `Linearizable` if no violation was found, at any consistency level.
     pub ruling: Ruling,
-    /// `linearizable`, `valid` where less than that was looked for, `violated` or `unknown`.
+    /// `linearizable`, `valid` (passed a weaker check), `violated` or `unknown`.
     pub verdict: &'static str,
     /// What was checked, and what was not.
     pub notes: Vec<String>,
-    /// How many events it has.
+    /// The number of events in the history.
     pub events: usize,
-    /// For a violated one, where and why.
+    /// The location and cause of the violation, if any.
     pub violation: Option<Violation>,
     /// How many writes and reads were checked.
     pub counts: Counts,
@@ -60,46 +63,47 @@ impl Report {
     }
 }
 
-/// Where a history is first impossible.
+/// The first point at which a history violates its model.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Violation {
     /// How many events the shortest failing prefix has.
     pub prefix_events: usize,
-    /// The line with which that ends, where events have lines.
+    /// The line number of the prefix's last event, if events have line numbers.
     pub line: Option<u64>,
-    /// The operation whose return ends it.
+    /// The operation whose return ends the prefix.
     pub op: Value,
-    /// The names of all that is wrong with the history.
+    /// The names of all anomalies in the history.
     pub anomalies: Vec<&'static str>,
-    /// The key, where there are several.
+    /// The affected key, if the history has several.
     pub key: Option<String>,
-    /// The operations round the failing one, by their calls.
+    /// The operations around the failing one, in invocation order.
     pub around: Vec<Bar>,
-    /// How many more overlap it.
+    /// The number of concurrent operations omitted from `around`.
     pub more: usize,
-    /// What is wrong, line by line.
+    /// The lines that describe the violation.
     pub lines: Vec<String>,
 }
 
 impl Recording {
-    /// Judges it as a history that has ended.
+    /// Checks the recording as a complete history.
     ///
     /// # Errors
-    /// One sentence if an operation has no meaning in the model, or an option has none.
+    /// Returns a one-sentence message if an operation or option is invalid for the model.
     pub fn judge(&self, options: &Options) -> Result<Report, String> {
         self.case(options)?.report(true)
     }
 
-    /// Whether it has grown so much that `watch` may be called, however fast lines come.
+    /// Whether the history has grown enough to call `watch` again. This bounds the total cost at
+    /// any input rate.
     pub fn due(&self) -> bool {
         2 * self.events() > 3 * self.watched
     }
 
-    /// A report if it is violated whatever lines may follow.
+    /// Returns a report if the history has a violation that no later event can undo.
     ///
     /// # Errors
-    /// Those of `judge`.
+    /// The same as for `judge`.
     pub fn watch(&mut self, options: &Options) -> Result<Option<Report>, String> {
         if std::mem::replace(&mut self.watched, self.events.len()) == self.events.len() {
             return Ok(None);
@@ -111,7 +115,7 @@ impl Recording {
         }
         match self.case(options).and_then(|case| case.report(false)) {
             Ok(report) => Ok(report.violation.is_some().then_some(report)),
-            // Later operations may yet tell of another model.
+            // Later operations may still imply a different model.
             Err(_) if options.model.is_none() && self.events() < 1_000 => Ok(None),
             Err(why) => Err(why),
         }
@@ -162,9 +166,9 @@ impl Case<'_> {
         }
     }
 
-    /// The first event with which something is wrong for good, and what.
+    /// Returns the first event at which a permanent finding appears, and the findings there.
     fn first(&self, mut found: Vec<Finding>) -> Result<(i64, Vec<Finding>), String> {
-        // Up to `good` nothing is wrong; up to `bad`, what was found.
+        // The prefix up to `good` passes. The prefix up to `bad` has the findings in `found`.
         let mut good = 0;
         let mut bad = self.recording.events() as i64;
         let suspect = found.iter().map(|finding| finding.at).min().unwrap_or(bad);
@@ -229,8 +233,8 @@ impl Case<'_> {
         }))
     }
 
-    /// The operations that a finding names, or else those that ended last before the failing one and those
-    /// that overlap it; and how many more do.
+    /// Returns bars for the operations that a finding names, or else for those just before and
+    /// concurrent with the failing one. Also returns the number of concurrent operations omitted.
     fn around(
         &self,
         views: &[View<'_>],
@@ -251,7 +255,7 @@ impl Case<'_> {
             near.filter(counts).partition(|view| end(view).is_some_and(|end| end < call));
         before.sort_by_key(|view| std::cmp::Reverse(view.ret));
         before.truncate(BEFORE);
-        // Of those that overlap it the ones that began last tell most.
+        // The concurrent operations invoked last are the most informative.
         let more = beside.drain(..beside.len().saturating_sub(BESIDE)).count();
         let shown = before.into_iter().chain(beside).chain(others.filter(named).take(BESIDE));
         let bar = |view: &View<'_>| Bar {

@@ -1,7 +1,7 @@
-//! What a model is shown, and what it answers. It sees the operations of one object as they stood at some
-//! event: what returned later has not returned, and may have happened. It answers with findings. One that
-//! lasts holds whatever is recorded later; one that does not, such as a lost element, only because the
-//! history ends where it does.
+//! The input and output of a model. A model sees the operations on one object as of some event, so
+//! an operation that returned later is indeterminate. It returns findings. A permanent finding
+//! holds whatever is recorded later. Others, such as a lost element, hold only because the history
+//! ends where it does.
 
 use std::collections::BTreeMap;
 
@@ -12,18 +12,18 @@ use super::recording::{Call, Recording};
 use crate::datum::Datum;
 use crate::history::{Op, Status};
 
-/// What is said where there is no more to say.
-pub(crate) const NO_ORDER: &str = "before it everything can be explained, with it nothing can";
+/// The violation text used when no more specific explanation exists.
+pub(crate) const NO_ORDER: &str = "no linearization exists once this operation is included";
 
-/// An operation as it stood at some event.
+/// An operation as of some event in the history.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
-    /// Its place among the calls.
+    /// The operation's index in `Recording::calls`.
     pub n: usize,
     pub op: &'a Call,
     pub key: Option<&'a Datum>,
     pub input: &'a Datum,
-    /// What it answered, if it is ok by then.
+    /// The result, if the operation had completed `ok` by that event.
     pub output: Option<&'a Datum>,
     pub ret: Option<i64>,
     pub status: Status,
@@ -40,7 +40,9 @@ impl<'a> View<'a> {
             view.output = match output.map(pair) {
                 Some(Some((same, output))) if same == key => Some(output),
                 Some(_) if view.f() == "read" && op.output != Datum::Absent => {
-                    return Err(op.wrong("the answer is no [key value] of its key"));
+                    return Err(
+                        op.wrong("the response must be a [key value] pair with the requested key")
+                    );
                 }
                 _ => output,
             };
@@ -56,12 +58,13 @@ impl<'a> View<'a> {
         matches!(self.f(), "range" | "scan")
     }
 
-    /// Its return if it is ok; else it may take effect at any later time.
+    /// The return position of an `ok` operation. Otherwise `i64::MAX`, as it may take effect at any
+    /// later time.
     pub(crate) fn end(&self) -> i64 {
         self.ret.filter(|_| self.status == Status::Ok).unwrap_or(i64::MAX)
     }
 
-    /// As an operation of the crate's other checks, named by its place.
+    /// Converts to the [`Op`] that the crate's other checkers use, with `n` as its id.
     pub(crate) fn asks<A>(&self, action: A) -> Op<A> {
         let call = self.op.call;
         let ret = self.ret;
@@ -69,17 +72,17 @@ impl<'a> View<'a> {
         Op { id: self.n.into(), client: None, action, call, ret, status }
     }
 
-    /// A finding that its return makes certain.
+    /// Creates a permanent finding at this operation's return.
     pub(crate) fn shows(&self, name: &'static str, text: String) -> Finding {
         let at = self.ret.unwrap_or(self.op.call);
         Finding { name, op: self.n, at, lasts: true, lines: vec![text], others: Vec::new() }
     }
 
     pub(crate) fn alien<T>(&self, known: &str) -> Result<T, String> {
-        Err(self.op.wrong(&format!("no such operation in this model; there are {known}")))
+        Err(self.op.wrong(&format!("no such operation in this model; expected one of: {known}")))
     }
 
-    /// What was asked for and what came back, in few words.
+    /// A short description of the request and its response.
     pub(crate) fn label(&self) -> String {
         let f = tame(self.f(), 16);
         let asks = matches!(self.f(), "read" | "get" | "dequeue" | "drain");
@@ -97,21 +100,22 @@ impl<'a> View<'a> {
     }
 }
 
-/// Something wrong.
+/// An anomaly found by a model.
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
-    /// Empty if it is only that no order explains the answers.
+    /// The anomaly's name, or empty if the only finding is that no linearization exists.
     pub name: &'static str,
-    /// The operation that is to blame, and those that have a part in it.
+    /// The offending operation. `others` lists the other operations involved.
     pub op: usize,
     pub others: Vec<usize>,
-    /// The event at which it probably shows first.
+    /// An estimate of the first event at which the anomaly appears.
     pub at: i64,
     pub lasts: bool,
     pub lines: Vec<String>,
 }
 
-/// What the final reads show of an acknowledged write. Of several keys or reads, the greatest counts.
+/// The status of an acknowledged write according to the final reads. With several keys or reads,
+/// the greatest variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fate {
     ReadBack,
@@ -119,24 +123,24 @@ pub(crate) enum Fate {
     Lost,
 }
 
-/// What a model says.
+/// The result of a model's check.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     pub findings: Vec<Finding>,
-    /// Whether the budget was used up.
+    /// Whether the search budget was exhausted.
     pub spent: bool,
-    /// Whether a part of the history is such that it cannot be judged.
+    /// Whether part of the history could not be checked.
     pub unknown: bool,
-    /// What was seen and not held against the history, and how often.
+    /// Observations that are not violations, with their counts.
     pub remarks: BTreeMap<&'static str, usize>,
     /// How many `ok` reads the model did not judge.
     pub skipped_reads: u64,
-    /// For a durability check, the fate of each acknowledged write, by its position among the calls.
+    /// For a durability check, the status of each acknowledged write, by its index among the calls.
     pub fates: BTreeMap<usize, Fate>,
 }
 
 impl Outcome {
-    /// Of each name the earliest finding is kept.
+    /// Adds a finding, keeping only the earliest of each name.
     pub(crate) fn add(&mut self, finding: Finding) {
         let same =
             |known: &&mut Finding| (known.name, known.lasts) == (finding.name, finding.lasts);
@@ -152,7 +156,7 @@ impl Outcome {
     }
 }
 
-/// A history, with all that is settled before it is judged.
+/// A history with its resolved model and options, ready to check.
 pub(crate) struct Case<'a> {
     pub recording: &'a Recording,
     pub options: &'a Options,
@@ -169,12 +173,12 @@ impl<'a> Case<'a> {
         self.options.consistency == Some(Consistency::Durable)
     }
 
-    /// The first value of a key.
+    /// The initial value of a key.
     pub(crate) fn init(&self, key: Option<&Datum>) -> &Datum {
         key.and_then(|key| self.recording.inits.get(key)).unwrap_or(&self.init)
     }
 
-    /// The operations up to an event, object by object.
+    /// Returns the operations up to event `last`, grouped by object.
     pub(crate) fn objects(&self, last: i64) -> Result<Vec<Vec<View<'a>>>, String> {
         let mut objects: BTreeMap<Option<&Datum>, Vec<View<'a>>> = BTreeMap::new();
         let calls = self.recording.calls.iter().take_while(|call| call.call <= last);

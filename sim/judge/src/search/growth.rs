@@ -1,15 +1,17 @@
-//! What the search knows of values that grow: whether the reads that are left can still find what
-//! they found, given the present value and the writes and appends that are left, and which candidates lead
-//! towards a read that waits. The first answers are necessary conditions and prune; the last only ranks.
-//! Left out: how often an append would be needed, which would be exact and cost a search of its own.
+//! Pruning and ranking for values that are appended to. Pruning tests necessary conditions for the
+//! remaining reads to be satisfiable, given the current value and the remaining writes and appends.
+//! Ranking prefers candidates that lead towards a pending read's result.
+//!
+//! The number of times an append would be needed is ignored. Counting it would be exact, but would
+//! need its own search.
 
 use super::{HEAD, Search};
 use crate::datum::{Shape, State};
 use crate::plan::Kind;
 
 impl Search<'_> {
-    /// Whether the reads left may still find what they found: all of them where other writes could help,
-    /// else the next ones, for then they all found one growing value.
+    /// Whether the remaining reads may still be satisfied. Checks all of them if the value is also
+    /// overwritten. Otherwise checks only the next few, since all observed one growing value.
     pub(super) fn continues(&mut self, state: State) -> bool {
         let plan = self.plan;
         let fits = |path: usize| plan.paths[path].continues(state);
@@ -28,8 +30,8 @@ impl Search<'_> {
         !plan.bases || next.all(|path| self.bases[path] > 0 || fits(path))
     }
 
-    /// Whether the appends that are left may lead to what a path found, from the present value or
-    /// from one that is still to be written. How often one would be needed is not asked.
+    /// Whether the remaining appends may produce a path's value, from the current value or a
+    /// remaining write. Ignores how many times each append would be needed.
     fn leads(&mut self, path: usize, state: State) -> bool {
         let path = &self.plan.paths[path];
         self.cost += 1 + (path.steps.len() + path.starts.len()) as u64;
@@ -43,7 +45,7 @@ impl Search<'_> {
             self.lengths[state.len as usize] = true;
         }
         for (task, len) in &path.starts {
-            // A scalar may begin a list, which is beyond counting lengths.
+            // A scalar may become the start of a list, which comparing lengths cannot capture.
             let same = matches!(&self.plan.tasks[*task as usize].kind,
                 Kind::Write(value) if value.shape == path.state.shape || value.shape == Shape::Absent);
             if !self.done[*task as usize] && !same {
@@ -59,7 +61,7 @@ impl Search<'_> {
         self.lengths[end]
     }
 
-    /// The paths of the reads that may come next.
+    /// Returns the paths of the reads that can be linearized next.
     pub(super) fn pending(&self) -> Vec<u32> {
         let mut pending = Vec::new();
         let mut entry = self.next[HEAD as usize];
@@ -77,7 +79,8 @@ impl Search<'_> {
         pending
     }
 
-    /// 0: a pending read found this value, 1: one found it with more behind it, 2: neither.
+    /// Returns 0 if a pending read returned this value, 1 if one returned an extension of it, and 2
+    /// otherwise.
     pub(super) fn rank(&self, pending: &[u32], state: State) -> u8 {
         let paths = || pending.iter().map(|path| &self.plan.paths[*path as usize]);
         if paths().any(|path| path.state == state) {

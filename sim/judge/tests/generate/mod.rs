@@ -1,6 +1,6 @@
-//! Random histories as lines of JSON: clients take turns, each operation takes effect at a moment between its
-//! call and its return on a simple store, and then some answers are changed. Values come from tiny sets so
-//! that they repeat, unless they shall be distinct.
+//! Generates random JSONL histories. Clients interleave, and each operation takes effect on a
+//! simple store between its call and its return. Some responses are then corrupted. Values come
+//! from small sets so that they repeat, unless distinct values are requested.
 
 use serde_json::{Value, json};
 
@@ -27,24 +27,25 @@ impl Rng {
 
 pub const MODELS: [&str; 4] = ["register", "cas-register", "kv", "log"];
 
-/// What a history is made of.
+/// The parameters of a generated history.
 #[derive(Clone)]
 pub struct Shape {
     pub model: &'static str,
     pub ops: u64,
     pub clients: u64,
     pub keys: u64,
-    /// Values come from 0 to this; 0: all are distinct.
+    /// The number of possible values, or 0 to make all values distinct.
     pub values: u64,
     /// In percent: reads, unknown outcomes, failures.
     pub reads: u64,
     pub unknown: u64,
     pub fail: u64,
-    /// How many answers are changed.
+    /// The number of responses to corrupt.
     pub wrong: u64,
-    /// Appends of kv are of strings, or of list items.
+    /// Whether `kv` appends strings rather than list items.
     pub texts: bool,
-    /// How eagerly operations begin rather than end, in percent: concurrency.
+    /// The percentage chance of starting an operation rather than advancing one. Controls
+    /// concurrency.
     pub eager: u64,
 }
 
@@ -54,7 +55,7 @@ struct Going {
     applied: bool,
 }
 
-/// What the store answers; absent is null.
+/// Applies an operation to `state` and returns the response. Null means absent.
 pub fn apply(model: &str, state: &mut Value, f: &str, input: &[Value]) -> Value {
     match f {
         "read" | "get" => state.clone(),
@@ -113,7 +114,7 @@ fn ask(shape: &Shape, rng: &mut Rng, n: u64) -> (&'static str, Vec<Value>) {
     }
 }
 
-/// A history as a line's object.
+/// Generates a history as the JSON object of one JSONL line.
 pub fn history(shape: &Shape, rng: &mut Rng) -> Value {
     let init = match (shape.model, rng.below(3)) {
         ("log", 0) => json!([0]),
@@ -135,7 +136,7 @@ pub fn history(shape: &Shape, rng: &mut Rng) -> Value {
         if begin {
             let (f, input) = ask(shape, rng, ops.len() as u64);
             let free = (0..shape.clients).find(|c| going.iter().all(|g| g.client != *c));
-            let client = free.expect("there is room");
+            let client = free.expect("a client is idle");
             let key = rng.below(shape.keys);
             ops.push(json!({
                 "id": ops.len(), "client": client + 1000 * dropped, "f": f, "in": input, "call": position,
@@ -186,7 +187,8 @@ pub fn history(shape: &Shape, rng: &mut Rng) -> Value {
     json!({"id": "h", "model": shape.model, "init": init, "nil_read": nil, "ops": ops})
 }
 
-/// Gives an operation the answer of another one of its kind and key: a plausible one, too early or late.
+/// Copies the response of another operation of the same kind and key, which is plausible but too
+/// early or too late.
 fn swap(ops: &mut [Value], at: usize, rng: &mut Rng) {
     let alike = |a: &Value, b: &Value| {
         ["f", "key", "status"].iter().all(|field| a[*field] == b[*field]) && a["out"] != b["out"]
@@ -198,7 +200,7 @@ fn swap(ops: &mut [Value], at: usize, rng: &mut Rng) {
     }
 }
 
-/// Changes an answer, if it is one that can be wrong.
+/// Replaces the response with a random one, if the operation has a checkable response.
 fn change(shape: &Shape, op: &mut Value, rng: &mut Rng) {
     let values = shape.values.max(3);
     let wrong = match (op["f"].as_str().unwrap(), shape.model) {

@@ -1,6 +1,6 @@
-//! One history means the same in every dialect, bad text is refused with a sentence and never with a panic,
-//! and what is told of a violation is its shortest prefix and a picture that no value can steer a terminal
-//! with. JSONL has the new models too.
+//! A history means the same in every dialect, and malformed text gives an error, never a panic. A
+//! violation is reported with its shortest prefix and a diagram that escapes terminal control
+//! characters. JSONL supports the additional models too.
 
 use judge::recorded::{Dialect, Line, Options, Recording, Sniffer, line, picture, value};
 use proptest::prelude::*;
@@ -17,7 +17,7 @@ const STALE: [(u8, &str, &str, &str); 6] = [
 ];
 
 #[test]
-fn all_dialects_tell_the_same() {
+fn all_dialects_give_the_same_result() {
     let spelled = |before: &str, form: &str, after: &str| {
         let event = |(p, kind, f, v): (u8, &str, &str, &str)| {
             form.replace("$p", &p.to_string()).replace("$t", kind).replace("$f", f).replace("$v", v)
@@ -56,7 +56,7 @@ fn all_dialects_tell_the_same() {
 }
 
 #[test]
-fn jsonl_is_told_from_the_others() {
+fn jsonl_is_detected() {
     for text in [
         "{\"id\": 1}",
         "oops\n{\"id\": 1, \"ops\": []}",
@@ -73,7 +73,7 @@ fn jsonl_is_told_from_the_others() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn malformed_input_is_rejected() {
     let deep = format!("{{:value {}", "[".repeat(100));
     for (text, why) in [
         (&*deep, "nested more than 64"),
@@ -94,7 +94,7 @@ fn what_makes_no_sense_is_refused() {
 }
 
 #[test]
-fn a_violation_is_drawn() {
+fn violation_is_rendered_as_a_diagram() {
     let text = log("0 do write 1; 2 invoke write 3; 1 do read ->2; 1 do read ->1");
     let violation = judged(&text, &Options::default()).violation.unwrap();
     let lanes = [
@@ -108,13 +108,13 @@ fn a_violation_is_drawn() {
 }
 
 #[test]
-fn the_prefix_reaches_to_the_failure_of_a_write_that_was_read() {
+fn prefix_extends_to_the_failure_of_an_observed_write() {
     let text = log("0 invoke write 1; 1 do read ->1; 1 do read ->1; 0 fail write 1; 1 do read ->1");
     assert_eq!(judged(&text, &Options::default()).violation.unwrap().prefix_events, 6);
 }
 
 #[test]
-fn values_do_not_steer_a_terminal() {
+fn terminal_control_characters_are_escaped() {
     let text = log("0 do read [:\u{1b}k nil]->[:\u{1b}k :\u{9b}2J\u{202e}]");
     let violation = judged(&text, &Options::default()).violation.unwrap();
     let labels = violation.around.iter().map(|bar| bar.label.clone()).collect();
@@ -123,7 +123,7 @@ fn values_do_not_steer_a_terminal() {
 }
 
 #[test]
-fn jsonl_has_the_further_models() {
+fn jsonl_supports_the_additional_models() {
     let verdict = |model: &str, init: &str, ops: [&str; 2]| {
         let op = |i: usize| {
             format!(r#"{{"id": {i}, {}, "call": {i}0, "ret": {i}5, "status": "ok"}}"#, ops[i - 1])

@@ -27,7 +27,7 @@ fn json_and_edn_mean_the_same() {
 }
 
 #[test]
-fn errors_say_what_was_expected() {
+fn errors_state_the_expected_input() {
     for (line, expected) in [
         (r#"{"type":"done","f":"read"}"#, "unknown type `done`"),
         (r#"{"f":"read"}"#, "without `:type`"),

@@ -47,7 +47,7 @@ fn a_missed_append_is_found_although_no_read_shows_it() {
 }
 
 #[test]
-fn a_set_holds_no_element_twice() {
+fn duplicate_set_element_is_a_violation() {
     assert_eq!(said("0 do add 1; 1 do read ->[1 1]", &at(None)), "set violated duplicate");
 }
 
@@ -66,7 +66,7 @@ fn a_poll_goes_back_only_after_reassignment() {
 }
 
 #[test]
-fn a_workload_without_a_model_is_refused() {
+fn workload_without_a_model_is_rejected() {
     let balances = "0 do read ->{0 5, 1 5}";
     for short in [
         balances,

@@ -1,6 +1,6 @@
-//! Histories as other programs record them: each dialect is read, each model has good and bad histories, and
-//! verdicts on small random ones are those of trying every order. Histories are written here, in a short
-//! form that is spelled out as a log or as EDN.
+//! Tests of histories recorded by other programs: every dialect parses, every model has valid and
+//! invalid examples, and verdicts on small random histories match brute force. The histories are
+//! written in a shorthand that expands to a log or to EDN.
 
 mod dialects;
 mod durable;

@@ -1,6 +1,6 @@
-//! Each model that is not one of transactions, with histories that are good and bad by hand, and with the
-//! options that turn a verdict round. A history that grows is accused only of what cannot be undone.
-//! Left to `orders`: whether the searches are right in general.
+//! Valid and invalid example histories for each non-transactional model, and the options that flip
+//! a verdict. A growing history reports only permanent violations. `orders` tests the searches in
+//! general.
 
 use judge::recorded::{Consistency, Model, Options, value};
 
@@ -43,7 +43,7 @@ fn values_are_linearizable_or_not() {
 }
 
 #[test]
-fn conventions_turn_verdicts_round() {
+fn options_flip_verdicts() {
     let turned = |short: &str, change: fn(&mut Options)| {
         let mut options = Options::default();
         change(&mut options);
@@ -88,7 +88,7 @@ fn sets_counters_and_queues() {
 }
 
 #[test]
-fn of_maelstroms_counters_only_final_reads_count() {
+fn maelstrom_counters_check_only_final_reads() {
     let op = |f: &str, value: u8, last: bool| {
         let map = |kind| format!("{{:type :{kind} :f :{f} :value {value} :final? {last}}}\n");
         map("invoke") + &map("ok")
@@ -114,7 +114,7 @@ fn partitions() {
 }
 
 #[test]
-fn a_growing_history_is_accused_of_nothing_that_can_be_undone() {
+fn growing_history_reports_only_permanent_violations() {
     for short in [
         "1 do read ->0; 0 do add 1; 1 do read ->1",
         "1 do read ->#{}; 0 do add 1; 1 do read ->#{}; 1 do read ->#{1}",
@@ -133,7 +133,7 @@ fn a_growing_history_is_accused_of_nothing_that_can_be_undone() {
 }
 
 #[test]
-fn watching_reads_a_history_a_few_times_over() {
+fn watching_costs_less_than_three_full_checks() {
     let mut recording = read(&log("0 do write 0")).unwrap();
     let mut work = 0;
     for line in log(&["0 do write 1"; 2_000].join(";")).split_inclusive('\n') {
@@ -147,7 +147,7 @@ fn watching_reads_a_history_a_few_times_over() {
 }
 
 #[test]
-fn a_dequeue_without_an_answer_explains_one_value_that_is_gone() {
+fn indeterminate_dequeue_explains_one_missing_value() {
     let gone =
         |enqueues: &str| format!("{enqueues}; 1 invoke dequeue; 1 info dequeue; 0 do drain ->[]");
     let one = gone("0 do enqueue 1");
@@ -156,7 +156,7 @@ fn a_dequeue_without_an_answer_explains_one_value_that_is_gone() {
 }
 
 #[test]
-fn a_write_whose_value_is_misspelt_is_refused() {
+fn write_with_misspelt_value_field_is_rejected() {
     let why = read("{:process 0, :type :invoke, :f :write, :val 1}\n").err();
     assert_eq!(
         why.as_deref(),

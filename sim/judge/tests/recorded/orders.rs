@@ -1,6 +1,6 @@
-//! The verdict on a small random history of a set, counter, queue, lock, several registers or keys with
-//! ranges is that of trying every order, and its prefix is the first that a watcher objects to. Long good
-//! histories are found good within the usual budget.
+//! Verdicts match brute force on small random histories of sets, counters, queues, mutexes,
+//! multi-registers and key ranges. The failing prefix is the first that `watch` reports. Long valid
+//! histories pass within the default budget.
 
 use judge::recorded::{Consistency, Model};
 
@@ -91,7 +91,7 @@ const ALL: [(Model, Object); 7] = [
 ];
 
 #[test]
-fn verdicts_are_those_of_trying_every_order() {
+fn verdicts_match_brute_force() {
     for (model, object) in ALL {
         let mut options = at(Some(Consistency::Linearizable));
         options.model = Some(model);
@@ -118,9 +118,10 @@ fn verdicts_are_those_of_trying_every_order() {
 }
 
 #[test]
-fn long_good_histories_are_good() {
+fn long_valid_histories_pass() {
     for (i, (model, object)) in ALL.into_iter().enumerate() {
-        // Of a queue whose values repeat the order is not told by what leaves it.
+        // With repeated values, dequeues do not determine the order of enqueues, so that history is
+        // shorter.
         let (text, _) = history(object, 1, (if i == 3 { 60 } else { 1_000 }, 5), false);
         for level in [None, Some(Consistency::Linearizable)] {
             let mut options = at(level);

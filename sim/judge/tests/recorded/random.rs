@@ -1,17 +1,18 @@
-//! Random histories of an object that is specified by one function, and their verdict by trying every order.
-//! Each operation takes effect at a drawn moment between its call and its return, so a history is good unless
-//! it is told to lie: then some operations are answered from an earlier state, or leave no trace.
+//! Generates random histories from a sequential specification, and checks them by brute force. Each
+//! operation takes effect at a random point between its call and its return, so a history is valid
+//! unless `inject_anomalies` is set. In that case some operations see a stale state or are lost.
 
 use std::collections::BTreeMap;
 
-/// What an object holds.
+/// The state of an object.
 pub type State = BTreeMap<u64, Vec<u64>>;
 
-/// What is asked: the function, the value as EDN, and the numbers in that.
+/// A request: the function, its value as EDN, and the numbers in that value.
 #[derive(Clone)]
 pub struct Ask(pub &'static str, pub String, pub Vec<u64>);
 
-/// How operations are drawn, given a number that is used once, and what they answer; `None`: it fails.
+/// A sequential specification. `generate` creates a request from a unique number. `apply` returns
+/// the response, or `None` if the operation fails.
 #[derive(Clone, Copy)]
 pub struct Object {
     pub draw: fn(&mut Dice, u64) -> Ask,
@@ -29,14 +30,14 @@ impl Dice {
     }
 }
 
-/// An operation that did not fail, with its answer and return if it had them.
+/// An operation that did not fail, with its response and return position if it completed.
 pub struct Done {
     ask: Ask,
     call: usize,
     answer: Option<(String, usize)>,
 }
 
-/// A log of so many operations of some processes, and those operations.
+/// Generates `count` operations by `processes` processes. Returns the log text and the operations.
 pub fn history(
     object: Object,
     seed: u64,
@@ -84,7 +85,7 @@ pub fn history(
     (text, done)
 }
 
-/// Whether some order explains all answers, with or without regard to real time.
+/// Whether some order produces all the responses. If `timed`, it must also respect real time.
 pub fn explained(object: Object, state: &State, left: &[&Done], timed: bool) -> bool {
     let first = left.iter().filter_map(|op| op.answer.as_ref().map(|(_, ret)| *ret)).min();
     let Some(first) = first else { return true };
@@ -98,7 +99,7 @@ pub fn explained(object: Object, state: &State, left: &[&Done], timed: bool) -> 
     })
 }
 
-/// A list as EDN.
+/// Formats a list as EDN.
 pub fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     format!("[{}]", items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(" "))
 }

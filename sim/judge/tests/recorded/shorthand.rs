@@ -2,7 +2,7 @@
 
 use judge::recorded::{Consistency, Options, Recording, Report, Sniffer};
 
-/// What a text holds.
+/// Parses a history, detecting its dialect.
 pub fn read(text: &str) -> Result<Recording, String> {
     let mut sniffer = Sniffer::default();
     let dialect = text.lines().find_map(|line| sniffer.line(line)).ok_or("no dialect")?;
@@ -11,8 +11,8 @@ pub fn read(text: &str) -> Result<Recording, String> {
     Ok(recording)
 }
 
-/// The log of `process type f value; ..`. The type `do` is an invocation and its `ok`, with the answer
-/// behind `->` if that differs.
+/// Expands `process type f value; ..` to a log. The type `do` is an invocation and its `ok`, with
+/// the response after `->` if it differs from the input.
 pub fn log(short: &str) -> String {
     let event = |event: &str| {
         let mut words = event.trim().splitn(4, ' ');
@@ -39,7 +39,7 @@ pub fn judged(text: &str, options: &Options) -> Report {
     read(text).and_then(|read| read.judge(options)).unwrap_or_else(|why| panic!("{why}\n{text}"))
 }
 
-/// The model and the verdict of a short history, and its anomalies.
+/// Returns the model, verdict and anomalies of a shorthand history.
 pub fn said(short: &str, options: &Options) -> String {
     let report = judged(&log(short), options);
     let anomalies = report.violation.map(|violation| violation.anomalies).unwrap_or_default();

@@ -1,13 +1,13 @@
-//! Each anomaly of transactions has its name and is forbidden by the levels that forbid it. On small random
-//! histories nothing is accused that some order explains, and on lists nearly all else is. The cycle that is
-//! told is a smallest one.
+//! Each transactional anomaly is named and is reported at exactly the levels that forbid it. On
+//! small random histories there are no false positives, and for lists almost no false negatives.
+//! The reported cycle is a shortest one.
 
 use judge::recorded::{Consistency, Options};
 
 use super::random::{Ask, Dice, Object, State, explained, history, last, listed};
 use super::shorthand::{at, judged, log, said};
 
-/// Transactions one after another, each as it is answered.
+/// Builds a serial history from `|`-separated transactions, each written as its response.
 fn serial(txns: &str) -> String {
     txns.split('|')
         .map(|steps| format!("0 do txn [{}]", steps.trim()))
@@ -56,7 +56,7 @@ fn anomalies_have_their_names_and_levels() {
 }
 
 #[test]
-fn what_failed_may_not_be_read_and_what_timed_out_may() {
+fn failed_write_must_not_be_read_but_indeterminate_write_may() {
     for (write, found) in [("[[:append 1 1]]", "[1]"), ("[[:w 1 1]]", "1")] {
         for (end, verdict) in [("fail", "violated G1a"), ("info", "valid")] {
             let short = format!("0 invoke txn {write}; 0 {end} txn; 1 do txn [[:r 1 {found}]]");
@@ -67,8 +67,8 @@ fn what_failed_may_not_be_read_and_what_timed_out_may() {
 }
 
 #[test]
-fn the_smallest_cycle_is_told() {
-    // A ring of five, in which the last also reads what the third writes over.
+fn shortest_cycle_is_reported() {
+    // A cycle of five, in which the last transaction also reads a value that the third overwrites.
     let txn = |i: u8| format!("[:r {i} []] [:append {} 1]", (i + 1) % 5);
     let txns = (0..5).map(txn).collect::<Vec<_>>().join("|") + " [:r 3 []] [:append 2 2]";
     let violation = judged(&log(&serial(&txns)), &Options::default()).violation.unwrap();
@@ -76,7 +76,8 @@ fn the_smallest_cycle_is_told() {
     assert_eq!((violation.lines.len(), violation.around.len()), (3, 2));
 }
 
-/// Up to three steps on keys that move on as the history does; a value of 0 reads.
+/// Generates up to three micro-operations on keys that advance with the history. The value 0 means
+/// a read.
 fn draw(dice: &mut Dice, fresh: u64, f: &str) -> Ask {
     let step = |i: u64| [fresh / 30 + dice.below(3), dice.below(2) * (3 * fresh + i)];
     let numbers: Vec<u64> = (0..1 + fresh % 3).flat_map(step).collect();
@@ -108,7 +109,7 @@ const REGISTERS: Object = Object {
 };
 
 #[test]
-fn what_some_order_explains_is_never_accused() {
+fn valid_histories_are_never_reported() {
     for (object, percent) in [(LISTS, 95), (REGISTERS, 50)] {
         for level in [Consistency::Serializable, Consistency::Linearizable] {
             let mut bad = 0;

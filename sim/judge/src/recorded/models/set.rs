@@ -1,8 +1,11 @@
-//! A set that is added to and read whole, after Jepsen's `set-full`. An element is known from when its add
-//! was acknowledged or a read brought it. It is `lost` if the read that began last began after that and does
-//! not have it, and no read beside that one has; `unexpected` if nobody had added it, or only in vain.
-//! Earlier reads that miss it are stale, which is counted, and wrong only if the set is to be linearizable;
-//! then an order is searched for too. A read that returns an element twice is a `duplicate`.
+//! A grow-only set that is read whole, modelled on Jepsen's `set-full`.
+//!
+//! An element is known once its add is acknowledged or a read returns it. It is `lost` if the last
+//! read to be invoked starts after that and lacks it, and no concurrent read has it. It is
+//! `unexpected` if it was never added, or all its adds failed. Earlier reads that miss it are
+//! stale. They are counted, but are violations only under linearizability, which also searches for
+//! a linearization. A read that returns an element twice is a `duplicate`.
+//!
 //! Not modelled: removal.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,13 +17,13 @@ use crate::recorded::options::Consistency;
 use crate::recorded::order::{self, Step, Task};
 use crate::recorded::view::{Case, Finding, Outcome, View};
 
-/// What the operations on a set say.
+/// An index of the adds and reads of one set.
 struct Facts<'a> {
-    /// Per element when it was first asked for.
+    /// When each element's first add was invoked.
     asked: BTreeMap<&'a Datum, i64>,
-    /// When an element was known, and through which operation; the earliest first.
+    /// When each element became known, and through which operation, earliest first.
     known: Vec<(i64, usize, &'a Datum)>,
-    /// Per element when it was last read.
+    /// When the last read that returned each element completed.
     last_read: BTreeMap<&'a Datum, i64>,
     reads: Vec<(&'a View<'a>, BTreeSet<&'a Datum>)>,
 }
@@ -47,7 +50,7 @@ fn facts<'a>(case: &Case<'_>, views: &'a [View<'a>]) -> Result<Facts<'a>, String
                 }
                 items(found)
             }
-            ("read", _) => return Err(view.op.wrong("a set reads as a collection")),
+            ("read", _) => return Err(view.op.wrong("a set read must return a collection")),
             _ => return view.alien("add, read"),
         };
         for element in told {
@@ -61,7 +64,7 @@ fn facts<'a>(case: &Case<'_>, views: &'a [View<'a>]) -> Result<Facts<'a>, String
     Ok(Facts { asked, known, last_read, reads })
 }
 
-/// Judges one set.
+/// Checks the history of one set.
 pub(super) fn check(
     case: &Case<'_>,
     views: &[View<'_>],
@@ -73,7 +76,8 @@ pub(super) fn check(
     let before = outcome.findings.len();
     for (i, (view, found)) in reads.iter().enumerate() {
         if let Some(odd) = found.iter().find(|e| asked.get(**e).is_none_or(|at| *at > view.end())) {
-            outcome.add(view.shows("unexpected", format!("{} was read and not added", brief(odd))));
+            outcome
+                .add(view.shows("unexpected", format!("{} was read but never added", brief(odd))));
         }
         let mut seen = BTreeSet::new();
         let listed = view.output.map_or(&[][..], items);
@@ -88,16 +92,20 @@ pub(super) fn check(
         let gone =
             |(.., element): &&(i64, usize, &Datum)| last_read.get(element) < Some(&view.op.call);
         if linear {
-            let text =
-                format!("{} was there before this read, which does not have it", brief(element));
+            let text = format!(
+                "stale read: {} was added before this read but is missing from it",
+                brief(element)
+            );
             outcome.add(Finding { others: vec![*by], ..view.shows("stale", text) });
         } else if let Some((_, by, element)) =
             (i + 1 == reads.len()).then(|| missing.find(gone)).flatten()
         {
             let more = missing.filter(gone).count();
-            let more = if more > 0 { format!(", nor {more} more") } else { String::new() };
-            let text =
-                format!("{} was there, and the last read does not have it{more}", brief(element));
+            let more = if more > 0 { format!(" (and {more} more)") } else { String::new() };
+            let text = format!(
+                "{} was in the set but is missing from the last read{more}",
+                brief(element)
+            );
             outcome.add(Finding { others: vec![*by], lasts: false, ..view.shows("lost", text) });
         } else {
             outcome.remark("stale reads, which `--consistency linearizable` forbids");

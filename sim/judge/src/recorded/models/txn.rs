@@ -1,7 +1,10 @@
-//! What transactions on lists and on registers share: their steps, `[f key value]`, the edges of real time,
-//! and how a cycle is told. Both models infer who came before whom from the values alone, which needs each
-//! value to be written to its key once; a key of which that is not so is left out, and the verdict is then
-//! at best unknown. Left out: the order of a process's own transactions, and predicates.
+//! Code shared by the `list-append` and `rw-register` models: micro-operations (`[f key value]`),
+//! real-time edges and cycle reports.
+//!
+//! Both models infer dependencies from the values alone, so each value must be written to its key
+//! only once. A key that breaks this rule is skipped, and the verdict is then at best unknown.
+//!
+//! Not checked: process order and predicates.
 
 use crate::datum::Datum;
 use crate::history::Status;
@@ -10,15 +13,15 @@ use crate::recorded::edn::{brief, items, word};
 use crate::recorded::options::{Consistency, Model};
 use crate::recorded::view::{Case, Finding, Outcome, View};
 
-/// To how many writers of a key, whose order is not known, a reader that saw none of them gets an edge.
+/// The maximum number of a key's unordered writers that get an edge from a reader that saw none of
+/// them.
 pub(super) const FAN: usize = 32;
-/// The remark on a key that is left out.
-pub(super) const REPEATED: &str =
-    "keys that were left out because a value is written to them twice";
-/// Edges of a cycle that are told.
+/// The note for a skipped key.
+pub(super) const REPEATED: &str = "keys skipped because the same value was written to them twice";
+/// The maximum number of a cycle's edges to report.
 const TOLD: usize = 24;
 
-/// A step of a transaction.
+/// A micro-operation of a transaction.
 #[derive(Clone, Copy)]
 pub(super) struct Step<'a> {
     pub writes: bool,
@@ -26,10 +29,14 @@ pub(super) struct Step<'a> {
     pub value: &'a Datum,
 }
 
-/// The steps of a transaction; of one that was not answered only those that write.
+/// Returns a transaction's micro-operations, or only its writes if it has no response.
 pub(super) fn steps<'a>(view: &View<'a>, writing: &[&str]) -> Result<Vec<Step<'a>>, String> {
-    let wrong =
-        || view.op.wrong(&format!("steps are [:r key value] and [:{} key value]", writing[0]));
+    let wrong = || {
+        view.op.wrong(&format!(
+            "micro-operations must be [:r key value] or [:{} key value]",
+            writing[0]
+        ))
+    };
     let answer = view.output.filter(|output| **output != Datum::Absent);
     let Datum::List(all) = answer.unwrap_or(view.input) else { return Err(wrong()) };
     let mut steps = Vec::new();
@@ -45,12 +52,12 @@ pub(super) fn steps<'a>(view: &View<'a>, writing: &[&str]) -> Result<Vec<Step<'a
     Ok(steps)
 }
 
-/// What is asked of the transactions.
+/// Returns the consistency level to check.
 pub(super) fn level(case: &Case<'_>) -> Consistency {
     case.options.consistency.unwrap_or(Consistency::Serializable)
 }
 
-/// What is checked, and what is not.
+/// Describes which properties are checked and which are not.
 pub(super) fn promise(case: &Case<'_>) -> String {
     let (checked, not) = match level(case) {
         Consistency::Linearizable => ("strict serializability (G0 to G2, with real time)", None),
@@ -71,8 +78,8 @@ pub(super) fn promise(case: &Case<'_>) -> String {
     }
 }
 
-/// Of those that read the same of a key and then wrote to it, at most one can have seen what it wrote over.
-/// That needs no cycle, and no order of their writes.
+/// Detects a lost update: two transactions read the same value of a key and then both wrote to it.
+/// This needs neither a cycle nor a version order.
 pub(super) fn lost_update(
     views: &[View<'_>],
     level: Consistency,
@@ -86,18 +93,21 @@ pub(super) fn lost_update(
     let key = brief(key);
     let value = brief(value);
     let other = first.op.name();
-    let text = format!("key {key}: both it and op {other} read {value}, and both changed it");
+    let text =
+        format!("key {key}: this transaction and op {other} both read {value} and both updated it");
     let finding = Finding { others: vec![first.n], ..second.shows("lost-update", text) };
     (level != Consistency::ReadCommitted).then_some(finding)
 }
 
-/// From each transaction to those that began after it, without the edges that follow from others.
+/// Adds an edge from each transaction to those invoked after it completed, omitting transitive
+/// edges.
 fn real_time(views: &[View<'_>], edges: &mut Vec<Edge<'_>>) {
     let happened = views.iter().enumerate().filter(|(_, view)| view.status != Status::Fail);
     let mut events: Vec<(i64, usize)> =
         happened.flat_map(|(i, view)| [(view.op.call, i), (view.end(), i)]).collect();
     events.sort_unstable();
-    // Those that have returned, and after which none has begun that has returned too.
+    // The frontier: completed transactions that no other completed transaction follows in real
+    // time.
     let mut latest: Vec<usize> = Vec::new();
     for (at, to) in events.into_iter().filter(|(at, _)| *at != i64::MAX) {
         if at == views[to].op.call {
@@ -124,9 +134,9 @@ fn with_real_time(anomaly: &'static str) -> &'static str {
     }
 }
 
-/// Finds the forbidden cycles. Nodes beyond the views are writers that the history does not have.
-/// `timed` are `ww` and `rw` edges that were inferred from real time; they are used only if the others form
-/// no forbidden cycle.
+/// Reports the forbidden cycles. Nodes past the end of `views` are writers missing from the
+/// history. `timed` holds the `ww` and `rw` edges inferred from real time. They are used only if
+/// the other edges form no forbidden cycle.
 pub(super) fn cycles<'a>(
     case: &Case<'_>,
     views: &[View<'_>],
@@ -139,7 +149,9 @@ pub(super) fn cycles<'a>(
         real_time(views, &mut edges);
     }
     let name = |node: usize| {
-        views.get(node).map_or("somebody".to_string(), |view| format!("op {}", view.op.name()))
+        views
+            .get(node)
+            .map_or("an unknown writer".to_string(), |view| format!("op {}", view.op.name()))
     };
     let wrote = if case.model == Model::ListAppend { "appended" } else { "wrote" };
     let told = |edge: &Edge<'_>| {
