@@ -1,7 +1,7 @@
-//! What is told of a violated history: the operation that makes it impossible, those around it, and what
-//! its answer could have been. Possible answers are found by judging the prefix again with each in
-//! place of the one that was given, so they are exact, as far as values occur in the history.
-//! Left out: a proof. The shortest failing prefix is small enough to look at.
+//! Explains a linearizability violation: the failing operation, the operations around it, and the
+//! results it could legally have returned. Legal results are found by rechecking the prefix with
+//! each candidate in place of the actual result, so they are exact for values that occur in the
+//! history. No proof is produced, because the shortest failing prefix is small enough to inspect.
 
 use crate::datum::Datum;
 use crate::history::{Action, Op, Part, Status, prefix};
@@ -10,27 +10,27 @@ use crate::plan::ProgramOrder;
 use crate::plan::in_lists;
 use crate::ways::{Found, search};
 
-/// Answers that are tried.
+/// The maximum number of candidate results to try.
 const TRIED: usize = 64;
-/// The budget for each of them, in looks at a list of events.
+/// The search budget for each candidate result, in steps.
 const EACH: u64 = 2_000_000;
-/// Operations shown that ended before the failing one began.
+/// The maximum number of operations shown that completed before the failing one was invoked.
 const BEFORE: usize = 4;
-/// Operations shown that overlap it.
+/// The maximum number of operations shown that are concurrent with the failing one.
 const BESIDE: usize = 12;
 
-/// The account of a failure.
+/// The explanation of a linearizability violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account<'a> {
-    /// The operations around it by their calls, the failing one among them.
+    /// The failing operation and those around it, in invocation order.
     pub around: Vec<&'a Op>,
-    /// How many more overlap it.
+    /// The number of concurrent operations omitted from `around`.
     pub more: usize,
-    /// What it could have answered.
+    /// The results that the failing operation could legally have returned.
     pub possible: Vec<String>,
 }
 
-/// Tells of a failure in a part.
+/// Explains a violation in one object's history.
 pub fn account<'a>(part: &'a Part, failure: &Failure) -> Account<'a> {
     let failing = &part.ops[failure.op];
     let happened = |op: &&Op| op.status != Status::Fail && op.call <= failure.at;
@@ -39,7 +39,7 @@ pub fn account<'a>(part: &'a Part, failure: &Failure) -> Account<'a> {
     let (mut before, mut beside): (Vec<&Op>, Vec<&Op>) = others.partition(ended);
     before.sort_by_key(|op| std::cmp::Reverse(op.end()));
     before.truncate(BEFORE);
-    // Of those that overlap it the ones that began last tell most.
+    // The most recently invoked concurrent operations are the most informative.
     beside.sort_by_key(|op| std::cmp::Reverse(op.call));
     let more = beside.len().saturating_sub(BESIDE);
     beside.truncate(BESIDE);
@@ -48,7 +48,7 @@ pub fn account<'a>(part: &'a Part, failure: &Failure) -> Account<'a> {
     Account { around, more, possible: possible(part, &ProgramOrder::new(), failure) }
 }
 
-/// What the failing operation could have answered.
+/// Returns the results that the failing operation could legally have returned.
 pub(crate) fn possible(part: &Part, order: &ProgramOrder, failure: &Failure) -> Vec<String> {
     let cut = prefix(part, failure.at);
     let failing = &part.ops[failure.op];
@@ -80,8 +80,8 @@ pub(crate) fn possible(part: &Part, order: &ProgramOrder, failure: &Failure) -> 
     actions.iter().filter(|action| fits(action)).map(Action::to_string).collect()
 }
 
-/// The values that a read may be tried with: what it is before and after one order of all others, and
-/// what was written, found or left by others.
+/// Returns candidate results for a read: the initial value, the final value of one linearization of
+/// the other operations, and every value that they wrote or read.
 fn values(cut: &Part, free: &Part, program: &ProgramOrder) -> Vec<Datum> {
     let mut values = vec![cut.init.clone()];
     if let Found::Order(order) = search(free, program, &mut EACH.clone()) {

@@ -1,12 +1,15 @@
-//! Values as clients wrote and read them, and what they are to a search: 128-bit states. An absent value
-//! is a value; a string or a list is hashed item by item, so that appending costs what is appended
-//! and the hash of every beginning of a read is known. Left out: collisions. Two states are taken for the
-//! same if their hashes are, which among ten million states happens by chance once in 10^24 searches;
-//! a file that is made to collide fools nobody but its maker.
+//! The values that clients write and read, and the 128-bit states that represent them in the
+//! search. Absence counts as a value. Strings and lists are hashed item by item, so an append costs
+//! only the appended part, and the hash of every prefix of a read is known.
+//!
+//! Hash collisions are not handled: states with equal hashes are treated as equal. With ten million
+//! states, an accidental collision occurs once in 10^24 searches. A file crafted to collide only
+//! misleads its own author.
 
 use serde_json::Value;
 
-/// A value. JSON's `null` is `Absent`; a number without a fraction is an `Int` however it is spelled.
+/// A value in a history. JSON's `null` is `Absent`. A number without a fraction is an `Int` in any
+/// notation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Datum {
     /// No value.
@@ -24,7 +27,7 @@ pub enum Datum {
 }
 
 impl Datum {
-    /// The value that this JSON stands for.
+    /// Converts a JSON value.
     pub fn of(value: &Value) -> Datum {
         match value {
             Value::Null => Datum::Absent,
@@ -33,7 +36,7 @@ impl Datum {
             Value::Array(items) => Datum::List(items.iter().map(Datum::of).collect()),
             Value::Number(n) => match (n.as_i64(), n.as_f64()) {
                 (Some(n), _) => Datum::Int(n),
-                // Below 2^53 a whole float is exactly one integer.
+                // Below 2^53, a float without a fraction represents exactly one integer.
                 (None, Some(f)) if f.fract() == 0.0 && f.abs() < 9.0e15 => Datum::Int(f as i64),
                 _ => Datum::Other(value.to_string()),
             },
@@ -41,9 +44,9 @@ impl Datum {
         }
     }
 
-    /// This value with another appended. Strings are concatenated and lists grow by one item; what is
-    /// absent is the empty list where `lists` are in use or the item is no string, else the
-    /// empty string. Anything else becomes the list of both.
+    /// Returns this value with `item` appended. Strings are concatenated and lists grow by one
+    /// item. An absent value acts as the empty list if `lists` is set or `item` is not a string,
+    /// and otherwise as the empty string. Any other combination gives a list of both values.
     pub fn with(&self, item: &Datum, lists: bool) -> Datum {
         match (self, item) {
             (Datum::Text(a), Datum::Text(b)) => Datum::Text(format!("{a}{b}")),
@@ -78,7 +81,7 @@ impl std::fmt::Display for Datum {
     }
 }
 
-/// What kind of value a state is; appending depends on it.
+/// The type of the value behind a state, which determines how appends apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     Absent,
@@ -87,16 +90,16 @@ pub(crate) enum Shape {
     Scalar,
 }
 
-/// A value as the search sees it.
+/// The hashed form of a value, used by the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     pub hash: u128,
-    /// Items of a list, bytes of a string, else 0.
+    /// The number of items in a list or bytes in a string, otherwise 0.
     pub len: u64,
     pub shape: Shape,
 }
 
-/// Takes another word into a hash.
+/// Mixes a 64-bit word into a hash.
 pub(crate) fn mix(hash: u128, word: u64) -> u128 {
     let a = hash as u64;
     let b = (hash >> 64) as u64;
@@ -105,7 +108,7 @@ pub(crate) fn mix(hash: u128, word: u64) -> u128 {
     u128::from(b) << 64 | u128::from(a)
 }
 
-/// The finisher of splitmix64 over a sum.
+/// The splitmix64 finaliser, applied to `x + odd`.
 fn lane(x: u64, odd: u64) -> u64 {
     let mut z = x.wrapping_add(odd);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -149,7 +152,7 @@ impl State {
         State { hash, len: self.len + more.len() as u64, shape: Shape::Text }
     }
 
-    /// The same as `Datum::with`. `state` is the item's own.
+    /// The equivalent of `Datum::with` for states. `state` is the state of `item`.
     pub(crate) fn with(self, item: &Datum, state: State, lists: bool) -> State {
         match (self.shape, item) {
             (Shape::Text, Datum::Text(more)) => self.text(more),
@@ -160,7 +163,7 @@ impl State {
         }
     }
 
-    /// The hashes of all beginnings of a string or list, the empty one first.
+    /// Returns the hashes of all prefixes of a string or list, starting with the empty prefix.
     pub(crate) fn beginnings(datum: &Datum) -> Vec<u128> {
         let mut state = match datum {
             Datum::Text(_) => State::EMPTY_TEXT,
@@ -211,13 +214,13 @@ mod tests {
         }
 
         #[test]
-        fn appending_is_the_same_on_both_sides(a in datum(), b in datum(), lists in any::<bool>()) {
+        fn state_append_matches_value_append(a in datum(), b in datum(), lists in any::<bool>()) {
             let state = State::of(&a).with(&b, State::of(&b), lists);
             prop_assert_eq!(state, State::of(&a.with(&b, lists)));
         }
 
         #[test]
-        fn beginnings_are_those_of_the_value(text in "[ab]{0,6}", cut in 0_usize..7) {
+        fn prefix_hashes_match_hashes_of_prefixes(text in "[ab]{0,6}", cut in 0_usize..7) {
             let cut = cut.min(text.len());
             let begins = State::beginnings(&Datum::Text(text.clone()));
             prop_assert_eq!(begins.len(), text.len() + 1);

@@ -1,54 +1,56 @@
-//! A history as it was recorded: operations between two positions in one total order of events. What a line
-//! of JSON says is read by `line`; what a simulation recorded is put together by its check. Left out: when
-//! things happened. Only the order counts.
+//! A recorded history. Each operation spans two positions in a total order of events. Only that
+//! order matters, so there are no timestamps. The `line` module parses histories from JSON, and the
+//! simulator's check builds them from a run.
 
 use serde_json::Value;
 
 use crate::datum::Datum;
 
-/// How an operation ended, as its client knows.
+/// The outcome of an operation, as seen by its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// It was done, and answered.
+    /// The operation took effect and returned a result.
     Ok,
-    /// It surely was not done, and never will be.
+    /// The operation did not take effect, and never will.
     Fail,
-    /// It may be done at any time after its call, or never.
+    /// The operation may take effect at any time after its invocation, or never.
     Unknown,
 }
 
-/// What was asked for, and what came back.
+/// An operation's type, arguments and result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// A read that found this; `None` says nothing.
+    /// A read and its result. `None` matches any value.
     Read(Option<Datum>),
-    /// The value becomes this one.
+    /// A write that replaces the value.
     Write(Datum),
-    /// The value grows by an item, which came to stand at this position, counted from 0.
+    /// An append of an item, and the zero-based position returned for it.
     Append(Datum, Option<u64>),
-    /// The second value in place of the first, and whether that was done; `None`: if it could be.
+    /// A compare-and-set: expected value, new value, and whether it succeeded. With `None`, it
+    /// succeeds if the expected value matches.
     Cas(Datum, Datum, Option<bool>),
 }
 
-/// One operation, on one value unless something else is said.
+/// One operation in a history. By default it acts on a single object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op<A = Action> {
-    /// As the history names it.
+    /// The operation's id in the history.
     pub id: Value,
-    /// Who asked. Without one nothing is said of the order of its operations.
+    /// The invoking client. Without one, no per-client order is assumed.
     pub client: Option<String>,
-    /// What for.
+    /// The operation's type, arguments and result.
     pub action: A,
-    /// The position of its call.
+    /// The position of the invocation in the event order.
     pub call: i64,
-    /// The position of its return, if it returned.
+    /// The position of the completion, if the operation returned.
     pub ret: Option<i64>,
-    /// How it ended.
+    /// The operation's outcome.
     pub status: Status,
 }
 
 impl<A> Op<A> {
-    /// Where it ends for those who may rely on its effect: nowhere unless it was done.
+    /// Returns the position by which the operation must have taken effect, or `None` unless its
+    /// status is `Ok`.
     pub fn end(&self) -> Option<i64> {
         if self.status == Status::Ok { self.ret } else { None }
     }
@@ -68,19 +70,19 @@ impl std::fmt::Display for Action {
     }
 }
 
-/// All operations on one value: a register, one key, one log.
+/// The subhistory of one object: a register, a key or a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// The key, where there are several.
+    /// The object's key, if the history has several objects.
     pub key: Option<String>,
     /// The value before all operations.
     pub init: Datum,
-    /// In no particular order.
+    /// The object's operations, in no particular order.
     pub ops: Vec<Op>,
 }
 
-/// The part of a history that lies up to an event. What returned later has not returned yet, and has no
-/// answer.
+/// Returns the prefix of a history up to and including position `last`. Operations that return
+/// later become pending, with an unknown outcome, unless they failed.
 pub fn prefix(part: &Part, last: i64) -> Part {
     let ops = part.ops.iter().filter(|op| op.call <= last).map(|op| {
         let mut op = op.clone();

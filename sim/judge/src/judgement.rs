@@ -1,11 +1,11 @@
-//! Judgements: a history is linearizable if each of its parts is, for keys and registers are independent
-//! (Herlihy and Wing's locality). One that is not is cut down to its shortest failing prefix: beginnings of
-//! linearizable histories are linearizable, so the return that makes the difference is found by
-//! bisection, from the furthest that the search came. What has not returned by then counts as
-//! having no answer yet.
+//! Verdicts on histories. Keys and registers are independent, so a history is linearizable if each
+//! object's subhistory is (Herlihy and Wing's locality). A non-linearizable history is reduced to
+//! its shortest failing prefix. Linearizability is prefix-closed, so the first failing completion
+//! is found by bisection, starting from the furthest position that the search reached. Operations
+//! that have not returned by the end of a prefix count as pending.
 //!
-//! One budget is for the ruling, small parts first, and a second one for the prefix. If the second runs out
-//! the ruling stands and the prefix is the shortest that is known to fail.
+//! One budget covers the verdict (smallest subhistories first) and a second covers the bisection.
+//! If the second runs out, the verdict stands and the shortest prefix known to fail is reported.
 
 use serde_json::Value;
 
@@ -13,19 +13,19 @@ use crate::history::{Part, Status, prefix};
 use crate::plan::ProgramOrder;
 use crate::ways::{Found, search};
 
-/// What is said of a history.
+/// The verdict on a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ruling {
-    /// Some order of the operations explains every answer.
+    /// Some order of the operations explains every result.
     Linearizable,
-    /// None does.
+    /// No order of the operations explains every result.
     Violated,
-    /// The budget was used up.
+    /// The search budget ran out.
     Unknown,
 }
 
 impl Ruling {
-    /// As JSON names it.
+    /// The verdict's name in JSON output.
     pub fn word(self) -> &'static str {
         match self {
             Ruling::Linearizable => "linearizable",
@@ -35,27 +35,27 @@ impl Ruling {
     }
 }
 
-/// Where a history is first impossible.
+/// The first point at which a history is not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Which part.
+    /// The index of the failing subhistory.
     pub part: usize,
-    /// Which of its operations.
+    /// The index of the failing operation in that subhistory.
     pub op: usize,
-    /// The position of its return.
+    /// The position of the failing operation's completion.
     pub at: i64,
 }
 
-/// A decision on parts.
+/// The result of checking a set of independent subhistories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     /// The verdict.
     pub verdict: Ruling,
-    /// For a violated one, where.
+    /// The location of the violation, if there is one.
     pub failure: Option<Failure>,
 }
 
-/// Whether one part is linearizable, within a budget that it draws on.
+/// Checks one subhistory for linearizability, deducting the steps used from `budget`.
 pub fn decide(part: &Part, budget: &mut u64) -> Ruling {
     match search(part, &ProgramOrder::new(), budget) {
         Found::Order(_) => Ruling::Linearizable,
@@ -64,7 +64,7 @@ pub fn decide(part: &Part, budget: &mut u64) -> Ruling {
     }
 }
 
-/// An order of operations, by index, that explains every answer of a part, if one is found.
+/// Returns a linearization of a subhistory as operation indices, if one is found within `budget`.
 pub fn explain(part: &Part, budget: &mut u64) -> Option<Vec<usize>> {
     match search(part, &ProgramOrder::new(), budget) {
         Found::Order(order) => Some(order),
@@ -72,8 +72,8 @@ pub fn explain(part: &Part, budget: &mut u64) -> Option<Vec<usize>> {
     }
 }
 
-/// Decides independent parts together. `budget` is in looks at a list of events; a hundred
-/// million take about half a second.
+/// Checks independent subhistories with a shared budget. `budget` counts search steps (visits to
+/// the event list). A hundred million take about half a second.
 pub fn decide_all(parts: &[Part], budget: u64) -> Decision {
     let mut order: Vec<usize> = (0..parts.len()).collect();
     order.sort_by_key(|i| parts[*i].ops.len());
@@ -102,7 +102,8 @@ pub fn decide_all(parts: &[Part], budget: u64) -> Decision {
     Decision { verdict, failure }
 }
 
-/// The operation whose return makes a violated part impossible, and the position of that return.
+/// Returns the index of the operation whose completion first makes `part` non-linearizable, and the
+/// position of that completion.
 pub(crate) fn first_failure(
     part: &Part,
     order: &ProgramOrder,
@@ -115,7 +116,7 @@ pub(crate) fn first_failure(
     let fails = |at: i64, budget: &mut u64| {
         matches!(search(&prefix(part, at), order, budget), Found::None { .. })
     };
-    // Prefixes before `low` can be explained; the one that ends with `high` cannot.
+    // Prefixes that end before `low` are linearizable. The prefix that ends at `high` is not.
     let mut low = ends.partition_point(|(at, _)| *at < reached);
     let mut high = ends.len() - 1;
     let mut probe = low;
@@ -130,49 +131,49 @@ pub(crate) fn first_failure(
     (ends[high].1, ends[high].0)
 }
 
-/// A history and what is needed to speak of it.
+/// A history, with the metadata needed to report on it.
 #[derive(Clone, Debug)]
 pub struct History {
-    /// As the file names it.
+    /// The history's id in the file.
     pub id: Value,
-    /// The positions of all events, rising.
+    /// The positions of all events, in ascending order.
     pub events: Vec<i64>,
-    /// What happened.
+    /// The recorded operations.
     pub content: Content,
 }
 
-/// What a history is about.
+/// The operations of a history, by type of model.
 #[derive(Clone, Debug)]
 pub enum Content {
-    /// Values that are read and written, each by itself.
+    /// Reads and writes of independent objects.
     Parts(Vec<Part>),
-    /// Partitions that are sent to and polled.
+    /// Sends to and polls of Kafka partitions.
     Kafka(Vec<crate::kafka::KafkaOp>),
 }
 
-/// All that is said of a history.
+/// The full result of checking a history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Judgement {
     /// The verdict.
     pub verdict: Ruling,
-    /// For a violated one, how many events its shortest failing prefix has.
+    /// For a violation, the number of events in the shortest failing prefix.
     pub prefix_events: Option<usize>,
-    /// For a violated one, the operation whose return ends that prefix.
+    /// For a violation, the id of the operation whose completion ends the shortest failing prefix.
     pub op: Option<Value>,
-    /// For a log of partitions, what is wrong with it.
+    /// The anomalies found in a Kafka history.
     pub anomalies: Vec<crate::kafka::Anomaly>,
-    /// For parts, where they fail.
+    /// The location of the violation in a `Content::Parts` history.
     pub failure: Option<Failure>,
 }
 
-/// The operation whose return makes an anomaly certain.
+/// Returns the id of the operation whose completion confirms an anomaly.
 fn dated_by(ops: &[crate::kafka::KafkaOp], anomaly: &crate::kafka::Anomaly) -> Value {
     let dates = |op: &&crate::kafka::KafkaOp| op.status == Status::Ok && op.ret == Some(anomaly.at);
     ops.iter().find(dates).map_or_else(|| anomaly.op.clone(), |op| op.id.clone())
 }
 
 impl History {
-    /// Judges it, within a budget in looks at a list of events.
+    /// Checks the history within `budget` search steps.
     pub fn judge(&self, budget: u64) -> Judgement {
         let events_up_to = |at: i64| self.events.partition_point(|event| *event <= at);
         match &self.content {

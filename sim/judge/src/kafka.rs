@@ -1,23 +1,29 @@
-//! Anomalies of partitions that clients send to and poll, as Jepsen's `jepsen.tests.kafka` names them.
-//! All are judged against what anybody saw: for each partition the offsets that an acknowledged send or a
-//! poll named, in order. Offsets that nobody named are no gaps, for brokers use some up themselves.
+//! Detects anomalies in histories of sends and polls, named as in Jepsen's `jepsen.tests.kafka`.
+//! The checks use only observed offsets: those returned by an acknowledged send or a poll, ordered
+//! per partition. Unobserved offsets are not gaps, because brokers use some offsets internally.
 //!
-//! A value that is sent again may be answered with the place that it got at first, as idempotent producers
-//! are: it counts as sent when somebody first asked for it.
+//! A resent value may be acknowledged with its original offset, as with an idempotent producer. It
+//! counts as sent at its first invocation.
 //!
-//! `inconsistent-offsets`: one offset held two values. `duplicate`: one value stood at two offsets.
-//! `nonmonotonic-send`: a client's later send came to a lower offset, or the same. `nonmonotonic-poll`,
-//! `poll-skip`: within a poll, or from a client's poll to its next that brings something of the partition,
-//! records went back (or stood), or passed over a known offset; nothing is passed over across a poll of
-//! that client whose answer is lost. `lost-write`: an acknowledged send that no poll brought, below an
-//! offset that one did. `unseen`: one above all that were; a history should end with polls that drain its
-//! partitions. `unsent`: a poll brought what nobody had asked to send there by then, or only in vain.
-//! `beyond-end`: a poll brought an offset at which the log had not arrived, for what was sent after it
-//! came to that one or a lower one.
+//! - `inconsistent-offsets`: one offset held two values.
+//! - `duplicate`: one value appeared at two offsets.
+//! - `nonmonotonic-send`: a client's later send got the same or a lower offset.
+//! - `nonmonotonic-poll`, `poll-skip`: offsets went backwards or repeated, or skipped an observed
+//!   offset, within a poll or between a client's consecutive polls that return records of the
+//!   partition. Skips are not reported across a poll by that client whose response was lost.
+//! - `lost-write`: an acknowledged send was never polled, although a higher offset was.
+//! - `unseen`: an acknowledged send is above every polled offset. A history should end with polls
+//!   that drain its partitions.
+//! - `unsent`: a poll returned a value that had not yet been sent to the partition, or whose sends
+//!   all failed.
+//! - `beyond-end`: a poll returned an offset that the log had not reached, since a later send got
+//!   the same or a lower offset.
 //!
-//! An anomaly is dated by the return that makes it certain (of two facts that clash the later one, for
-//! `unseen` the last), and a judgement names the operation that returns there. Left out: transactions,
-//! rebalancing, reads of aborted sends. Cost: a sort and a few passes.
+//! An anomaly's position is that of the completion that confirms it: the later of two conflicting
+//! observations, or the last completion for `unseen`. The result names the operation that completes
+//! there. The cost is one sort and a few passes.
+//!
+//! Not supported: transactions, rebalancing, reads of aborted sends.
 
 use std::collections::BTreeMap;
 
@@ -26,17 +32,17 @@ use serde_json::Value;
 use crate::datum::Datum;
 use crate::history::{Op, Status};
 
-/// What was asked of a partitioned log.
+/// A request to a partitioned log, with its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// A value for a partition, and the offset it was told.
+    /// A send: partition, value and acknowledged offset.
     Send(String, Datum, Option<i64>),
-    /// Partition, offset, value.
+    /// A poll, with the partition, offset and value of each returned record.
     Poll(Vec<(String, i64, Datum)>),
 }
 
 impl Action {
-    /// The partitions that it names.
+    /// Returns the partitions that the action refers to.
     pub fn partitions(&self) -> impl Iterator<Item = &str> {
         let (sent, polled) = match self {
             Action::Send(partition, ..) => (Some(partition), &[][..]),
@@ -45,7 +51,7 @@ impl Action {
         sent.into_iter().chain(polled.iter().map(|(partition, ..)| partition)).map(String::as_str)
     }
 
-    /// Its partitions are those of a topic.
+    /// Prefixes each partition name with `topic/`.
     pub fn within(&mut self, topic: &str) {
         let name = |partition: &mut String| partition.insert_str(0, &format!("{topic}/"));
         match self {
@@ -55,44 +61,45 @@ impl Action {
     }
 }
 
-/// One operation on partitions.
+/// One operation in a Kafka history.
 pub type KafkaOp = Op<Action>;
 
-/// Something wrong.
+/// An anomaly found in a Kafka history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Anomaly {
-    /// Its name.
+    /// The anomaly's type, such as `lost-write`.
     pub name: &'static str,
-    /// The operation that it is about.
+    /// The id of the operation that exhibits the anomaly.
     pub op: Value,
-    /// The position of the event that makes it certain.
+    /// The position of the event that confirms the anomaly.
     pub at: i64,
-    /// One sentence.
+    /// A one-sentence description.
     pub text: String,
 }
 
-/// A fact: at this position, this operation named the value at the offset.
+/// An observation of `value` at some offset, by operation `op`, which completed at position `at`.
 struct Seen<'a> {
     value: &'a Datum,
     at: i64,
     op: &'a Value,
 }
 
-/// What is known of a partition.
+/// The observed state of a partition.
 #[derive(Default)]
 struct Partition<'a> {
-    /// Per offset the first that named it.
+    /// The first observation of each offset.
     offsets: BTreeMap<i64, Seen<'a>>,
-    /// Per offset its place among them.
+    /// Each offset's index among the observed offsets.
     ranks: BTreeMap<i64, usize>,
-    /// Per value the first offset that held it.
+    /// The first offset at which each value was observed.
     values: BTreeMap<&'a Datum, i64>,
     polled: BTreeMap<&'a Datum, ()>,
     /// The highest offset polled.
     top: Option<i64>,
 }
 
-/// All anomalies: for each name, each operation that shows it, by when it became certain.
+/// Returns all anomalies, ordered by the position that confirms them, with one entry per type and
+/// operation.
 pub fn anomalies(ops: &[KafkaOp]) -> Vec<Anomaly> {
     let done = |op: &&KafkaOp| op.status == Status::Ok && op.ret.is_some();
     let mut done: Vec<&KafkaOp> = ops.iter().filter(done).collect();
@@ -133,7 +140,8 @@ pub fn anomalies(ops: &[KafkaOp]) -> Vec<Anomaly> {
 }
 
 impl<'a> Partition<'a> {
-    /// Somebody named a value at an offset.
+    /// Records that `op` observed `value` at `offset`, and reports conflicts with earlier
+    /// observations.
     fn names(
         &mut self,
         name: &str,
@@ -148,7 +156,7 @@ impl<'a> Partition<'a> {
             Some(known) if known.value != value => {
                 let first = known.value;
                 let by = known.op;
-                let text = format!("{name}@{offset} is {value}; to {by} it was {first}");
+                let text = format!("{name}@{offset} is {value}; operation {by} observed {first}");
                 wrong("inconsistent-offsets", text);
             }
             Some(_) => {}
@@ -158,7 +166,7 @@ impl<'a> Partition<'a> {
         }
         match self.values.get(value) {
             Some(known) if *known != offset => {
-                let text = format!("{value} stands at {name}@{known} and at {name}@{offset}");
+                let text = format!("{value} appears at both {name}@{known} and {name}@{offset}");
                 wrong("duplicate", text);
             }
             Some(_) => {}
@@ -168,14 +176,14 @@ impl<'a> Partition<'a> {
         }
     }
 
-    /// The first offset known between two, exclusively.
+    /// Returns the first observed offset strictly between `a` and `b`.
     fn between(&self, a: i64, b: i64) -> Option<(i64, &Seen<'a>)> {
         let after = self.offsets.range(a.saturating_add(1)..b).next();
         after.map(|(offset, seen)| (*offset, seen))
     }
 }
 
-/// Acknowledged sends that no poll brought.
+/// Reports acknowledged sends that no poll returned.
 fn never_polled(
     done: &[&KafkaOp],
     partitions: &BTreeMap<&str, Partition<'_>>,
@@ -200,13 +208,13 @@ fn never_polled(
         let passes = &passes[name.as_str()];
         let (_, passed, by) = &passes[passes.partition_point(|(top, ..)| *top < offset)];
         let (at, shows) = if *passed > acked { (*passed, *by) } else { (acked, &op.id) };
-        let text =
-            format!("{value} at {name}@{offset} was acknowledged, passed over and never polled");
+        let text = format!("{value} at {name}@{offset} was acknowledged, but polls skipped it");
         found.push(Anomaly { name: "lost-write", op: shows.clone(), at, text });
     }
 }
 
-/// Per partition, each poll that reached further than all before it: how far, when and which.
+/// For each partition, the polls that reached a new highest offset: (offset, completion position,
+/// operation id).
 type Passes<'a> = BTreeMap<&'a str, Vec<(i64, i64, &'a Value)>>;
 
 fn passes<'a>(done: &[&'a KafkaOp]) -> Passes<'a> {
@@ -223,12 +231,12 @@ fn passes<'a>(done: &[&'a KafkaOp]) -> Passes<'a> {
     passes
 }
 
-/// Per partition and value when somebody first asked to send it.
+/// The position of the first send invocation for each partition and value.
 type Asked<'a> = BTreeMap<(&'a str, &'a Datum), i64>;
 
 fn asked(ops: &[KafkaOp]) -> Asked<'_> {
     let mut asked = Asked::new();
-    // What failed did not happen.
+    // Failed sends never took effect.
     for op in ops.iter().filter(|op| op.status != Status::Fail) {
         let Action::Send(name, value, _) = &op.action else { continue };
         let first = asked.entry((name, value)).or_insert(op.call);
@@ -237,7 +245,7 @@ fn asked(ops: &[KafkaOp]) -> Asked<'_> {
     asked
 }
 
-/// Records that were polled and that nobody had sent.
+/// Reports polled records that had not been sent.
 fn never_sent(asked: &Asked<'_>, done: &[&KafkaOp], found: &mut Vec<Anomaly>) {
     for op in done {
         let (Action::Poll(records), Some(at)) = (&op.action, op.ret) else { continue };
@@ -245,14 +253,17 @@ fn never_sent(asked: &Asked<'_>, done: &[&KafkaOp], found: &mut Vec<Anomaly>) {
             let text = match asked.get(&(name.as_str(), value)) {
                 Some(call) if *call <= at => continue,
                 Some(_) => format!("{value} was polled at {name}@{offset} before it was sent"),
-                None => format!("{value} was polled at {name}@{offset}, and nobody sent it there"),
+                None => format!(
+                    "{value} was polled at {name}@{offset} but never sent to that partition"
+                ),
             };
             found.push(Anomaly { name: "unsent", op: op.id.clone(), at, text });
         }
     }
 }
 
-/// Polls that went further than the log did: each later send is appended behind all that was there.
+/// Reports polls beyond the end of the log. A later send must be appended after every existing
+/// record.
 fn beyond_end(asked: &Asked<'_>, done: &[&KafkaOp], passes: &Passes<'_>, found: &mut Vec<Anomaly>) {
     for op in done {
         let (Action::Send(name, value, Some(offset)), Some(at)) = (&op.action, op.ret) else {
@@ -264,14 +275,14 @@ fn beyond_end(asked: &Asked<'_>, done: &[&KafkaOp], passes: &Passes<'_>, found: 
         let Some((top, _, by)) = steps[..before].last().filter(|(top, ..)| top >= offset) else {
             continue;
         };
-        let text = format!(
-            "{name}@{top} was polled before {value} was sent, which came to {name}@{offset}"
-        );
+        let text =
+            format!("{name}@{top} was polled before {value} was sent and assigned {name}@{offset}");
         found.push(Anomaly { name: "beyond-end", op: (*by).clone(), at, text });
     }
 }
 
-/// What the order of a client's own operations shows. They come by their calls.
+/// Reports nonmonotonic sends, nonmonotonic polls and skips, taking each client's operations in
+/// invocation order.
 fn out_of_order(
     ops: &[KafkaOp],
     asked: &Asked<'_>,
@@ -280,8 +291,8 @@ fn out_of_order(
 ) {
     let mut ops: Vec<&KafkaOp> = ops.iter().filter(|op| op.status != Status::Fail).collect();
     ops.sort_by_key(|op| op.call);
-    // Per client and partition: the offset it sent to last, and the one it polled last, with how many
-    // polls of the client had lost their answers by then.
+    // For each client and partition: the last sent offset, and the last polled offset with the
+    // number of poll responses that the client had lost by then.
     let mut sent: BTreeMap<(&str, &str), i64> = BTreeMap::new();
     let mut polled: BTreeMap<(&str, &str), (i64, usize)> = BTreeMap::new();
     let mut own: BTreeMap<&str, (i64, usize)> = BTreeMap::new();
@@ -303,7 +314,10 @@ fn out_of_order(
                         sent.insert((client, name), last);
                         continue;
                     }
-                    let text = format!("{value} came to {name}@{offset}, after {name}@{last}");
+                    let text = format!(
+                        "{value} was assigned {name}@{offset} after the same client's send at \
+                         {name}@{last}"
+                    );
                     wrong("nonmonotonic-send", at, text);
                 }
             }
@@ -324,7 +338,9 @@ fn out_of_order(
                         && let Some((skipped, seen)) =
                             partitions[name.as_str()].between(last, *offset)
                     {
-                        let text = format!("from {name}@{last} to @{offset}, without @{skipped}");
+                        let text = format!(
+                            "polls jumped from {name}@{last} to @{offset}, skipping @{skipped}"
+                        );
                         wrong("poll-skip", at.max(seen.at), text);
                     }
                 }
@@ -334,7 +350,7 @@ fn out_of_order(
     }
 }
 
-/// The names, in the order in which they are printed.
+/// All anomaly types, in output order.
 pub const ANOMALIES: [&str; 9] = [
     "lost-write",
     "duplicate",
@@ -347,7 +363,7 @@ pub const ANOMALIES: [&str; 9] = [
     "beyond-end",
 ];
 
-/// Which anomalies there are, each name once.
+/// Returns the distinct types among `anomalies`.
 pub fn names(anomalies: &[Anomaly]) -> Vec<&'static str> {
     let there = |name: &&&str| anomalies.iter().any(|a| a.name == **name);
     ANOMALIES.iter().filter(there).copied().collect()

@@ -1,11 +1,12 @@
-//! Whether a recorded history could have happened. Registers, keys and logs are judged by
-//! linearizability: some order of the operations, each between its call and its return, must
-//! explain every answer. Partitioned logs are judged by the anomalies that Jepsen's kafka workload names.
+//! A checker for recorded histories. Registers, keys and logs are checked for linearizability: some
+//! order of the operations, each placed between its invocation and its completion, must explain
+//! every result. Partitioned logs are checked for the anomalies of Jepsen's kafka workload.
 //!
-//! Pure: it reads no file, knows no clock and prints nothing; the same history and budget give the same
-//! judgement everywhere. The simulator's own check uses it, and so does the command `judge`, for histories
-//! that were recorded elsewhere. What other programs record, with its further models and its transactions,
-//! is in `recorded`. Left out: weaker models such as sequential or causal consistency.
+//! The crate is pure: it reads no files or clocks and prints nothing, so the same history and
+//! budget always give the same result. It is used by the simulator's own check, and by the `judge`
+//! command for histories recorded elsewhere. The formats of other tools, further models and
+//! transactions are in `recorded`. Not supported: weaker models such as sequential or causal
+//! consistency.
 
 mod account;
 mod datum;
@@ -29,5 +30,5 @@ pub use judgement::{
 };
 pub use line::parse;
 
-/// The budget of those who name none, in looks at a list of events.
+/// The default search budget, in steps. One step is one visit to the search's event list.
 pub const BUDGET: u64 = 1_000_000_000;

@@ -1,17 +1,21 @@
-//! A line of a file of histories. The file is untrusted: whatever it holds, the answer is a history or one
-//! sentence that says which operation is wrong and how. JSON nests at most 128 deep, a history holds at most
-//! a million operations, and a field that has no meaning here is refused: it may be one that is misspelt.
+//! Parses one line of a JSONL file of histories. The input is untrusted: any line yields either a
+//! history or a one-sentence error that identifies the invalid operation and the problem. JSON may
+//! nest 128 levels deep, and a history may have a million operations. Unknown fields are rejected,
+//! because they may be misspellings.
 //!
-//! `format` is the number of the format, and 1 if nobody says; another one is refused before anything else.
-//! `key` tells independent objects of one history apart, whatever the model. Of kafka it is the topic, and
-//! an operation without one names partitions in full, `topic/partition`, as a poll of several topics must.
-//! Where such a one names a partition just as one with a key does, keys are those of records, and say
-//! nothing. `call` and `ret` are whole numbers that order events; of events at one position calls come
-//! first, so that doubt never accuses. What never returned (`ret` missing or null) may have happened,
-//! whatever its status says, unless that is `fail`. The answer of an operation that is not `ok` counts
-//! for nothing. A missing `out` is a null one. `init` is the value before all operations: that of every
-//! key or, where operations have keys, an object that tells it key by key; for `log` a list. `write`
-//! and `put` of null make a value absent.
+//! - `format` is the format version, 1 by default. Any other version is rejected first.
+//! - `key` distinguishes independent objects in any model. For kafka it is the topic, and an
+//!   operation without a key uses full names (`topic/partition`), as a poll of several topics must.
+//!   If operations with and without a key use the same partition name, keys are treated as record
+//!   keys and ignored.
+//! - `call` and `ret` are integers that order events. At equal positions invocations come first, so
+//!   a tie never causes a false violation.
+//! - An operation that never returned (`ret` missing or null) may have taken effect, unless its
+//!   status is `fail`.
+//! - `out` defaults to null, and is ignored unless the operation is `ok`.
+//! - `init` is the initial value of every key or, if operations have keys, an object with a value
+//!   per key. For `log` it is a list.
+//! - A `write` or `put` of null makes the value absent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,17 +26,17 @@ use crate::history::{Action, Op, Part, Status};
 use crate::judgement::{Content, History};
 use crate::kafka::{self, KafkaOp};
 
-/// The most operations in a history.
+/// The maximum number of operations in a history.
 const OPS: usize = 1_000_000;
 
-/// The format that is read.
+/// The supported format version.
 const FORMAT: u64 = 1;
 
-/// What a line may say, and what an operation may.
+/// The fields allowed in a history and in an operation.
 const FIELDS: [&str; 6] = ["id", "model", "init", "nil_read", "ops", "format"];
 const OP_FIELDS: [&str; 9] = ["id", "client", "key", "f", "in", "out", "call", "ret", "status"];
 
-/// What the operations mean.
+/// The data type that defines the semantics of the operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Model {
     Register,
@@ -62,10 +66,10 @@ impl Model {
     }
 }
 
-/// Reads a line.
+/// Parses a line as a history.
 ///
 /// # Errors
-/// One sentence if it is not a history.
+/// Returns a one-sentence message if the line is not a valid history.
 pub fn parse(line: &str) -> Result<History, String> {
     let value: Value = serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
     let Value::Object(line) = value else { return Err("not a JSON object".to_string()) };
@@ -86,7 +90,10 @@ pub fn parse(line: &str) -> Result<History, String> {
     let keyed = model == Model::Kv || read.iter().any(|op| op.key.is_some());
     let keyed = keyed && model != Model::Kafka;
     if let Some(at) = read.iter().position(|op| keyed && op.key.is_none()) {
-        return Err(format!("op {}: `key` is missing, and others are told apart by it", at + 1));
+        return Err(format!(
+            "op {}: `key` is missing, but this model or the other operations use keys",
+            at + 1
+        ));
     }
     events.sort_unstable();
     let init = line.get("init").unwrap_or(&Value::Null);
@@ -107,28 +114,30 @@ pub(crate) fn nil_is_absent(line: &Map<String, Value>) -> Result<bool, String> {
         None | Some(Value::Null) => true,
         Some(Value::String(word)) if word == "absent" => true,
         Some(Value::String(word)) if word == "any" => false,
-        Some(other) => return Err(format!("`nil_read` is {other}; \"absent\" or \"any\"")),
+        Some(other) => {
+            return Err(format!("`nil_read` is {other}; expected \"absent\" or \"any\""));
+        }
     })
 }
 
 pub(crate) fn ops(line: &Map<String, Value>) -> Result<&[Value], String> {
     Ok(match line.get("ops") {
         Some(Value::Array(ops)) if ops.len() <= OPS => ops,
-        Some(Value::Array(ops)) => return Err(format!("{} ops; at most {OPS}", ops.len())),
+        Some(Value::Array(ops)) => return Err(format!("{} ops; the maximum is {OPS}", ops.len())),
         Some(_) => return Err("`ops` is not a list".to_string()),
         None => return Err("`ops` is missing".to_string()),
     })
 }
 
-/// Whether the line is of this format and says nothing that would be passed over.
+/// Checks that the line has the supported format version and no unknown fields.
 pub(crate) fn readable(line: &Map<String, Value>) -> Result<(), String> {
     match line.get("format") {
         None => {}
         Some(format) if format.as_u64() == Some(FORMAT) => {}
         Some(format) => {
             return Err(format!(
-                "it is of format {format}, and this program reads format {FORMAT}; judge it with the \
-                 version that wrote it, or a later one"
+                "the history has format {format}, but this version reads format {FORMAT}; judge \
+                 it with the version that wrote it, or a later one"
             ));
         }
     }
@@ -137,7 +146,7 @@ pub(crate) fn readable(line: &Map<String, Value>) -> Result<(), String> {
 
 fn known(object: &Map<String, Value>, fields: &[&str]) -> Result<(), String> {
     match object.keys().find(|name| !fields.contains(&name.as_str())) {
-        Some(name) => Err(format!("unknown field `{name}`; there are {}", fields.join(", "))),
+        Some(name) => Err(format!("unknown field `{name}`; expected one of {}", fields.join(", "))),
         None => Ok(()),
     }
 }
@@ -147,14 +156,14 @@ fn model(line: &Map<String, Value>) -> Result<Model, String> {
     match line.get("model") {
         Some(Value::String(text)) => {
             let known = MODELS.iter().find(|(word, _)| word == text);
-            known.map(|m| m.1).ok_or(format!("there is no model `{text}`; there are {all}"))
+            known.map(|m| m.1).ok_or(format!("unknown model `{text}`; expected one of {all}"))
         }
         Some(_) => Err("`model` is not a string".to_string()),
-        None => Err(format!("`model` is missing; there are {all}")),
+        None => Err(format!("`model` is missing; expected one of {all}")),
     }
 }
 
-/// An operation whose meaning depends on the model.
+/// A parsed operation that a model has not yet interpreted.
 pub(crate) struct Raw<'a> {
     pub id: &'a Value,
     pub client: Option<String>,
@@ -168,12 +177,12 @@ pub(crate) struct Raw<'a> {
 }
 
 impl Raw<'_> {
-    /// Whether its answer counts.
+    /// Whether the operation completed `ok`, so that its result is valid.
     fn answered(&self) -> bool {
         self.status == Status::Ok
     }
 
-    /// The operation, once it is known what was asked for.
+    /// Builds the operation from its interpreted action.
     fn asks<A>(&self, action: A) -> Op<A> {
         let id = self.id.clone();
         let client = self.client.clone();
@@ -201,22 +210,24 @@ pub(crate) fn raw(op: &Value) -> Result<Raw<'_>, String> {
                 Datum::Int(n) => Some(n),
                 _ => None,
             });
-            whole.map(Some).ok_or(format!("`{name}` is {value}, not a position"))
+            whole.map(Some).ok_or(format!("`{name}` is {value}; expected an integer position"))
         }
     };
     let call = position("call")?.ok_or("`call` is missing")?;
     let ret = position("ret")?;
     if let Some(ret) = ret.filter(|ret| *ret <= call) {
-        return Err(format!("it returns at {ret}, not after its call at {call}"));
+        return Err(format!("`ret` ({ret}) must be greater than `call` ({call})"));
     }
     let status = match (op.get("status").and_then(Value::as_str), ret) {
         (Some("ok"), Some(_)) => Status::Ok,
         (Some("fail"), _) => Status::Fail,
         (Some("ok" | "unknown"), _) => Status::Unknown,
-        (Some(other), _) => return Err(format!("status `{other}`; ok, fail or unknown")),
-        (None, _) => return Err("`status` is missing, or no string".to_string()),
+        (Some(other), _) => {
+            return Err(format!("unknown status `{other}`; expected ok, fail or unknown"));
+        }
+        (None, _) => return Err("`status` is missing or not a string".to_string()),
     };
-    let f = op.get("f").and_then(Value::as_str).ok_or("`f` is missing, or no string")?;
+    let f = op.get("f").and_then(Value::as_str).ok_or("`f` is missing or not a string")?;
     let input = match op.get("in") {
         None | Some(Value::Null) => &[][..],
         Some(Value::Array(input)) => &input[..],
@@ -262,12 +273,14 @@ impl Reader {
         match (self.model, init) {
             (Model::Log, Value::Null) => Ok(Datum::List(Vec::new())),
             (Model::Log, Value::Array(_)) => Ok(Datum::of(init)),
-            (Model::Log, other) => Err(format!("`init` is {other}; a log begins as a list")),
+            (Model::Log, other) => {
+                Err(format!("`init` is {other}; the initial value of a log must be a list"))
+            }
             (_, init) => Ok(Datum::of(init)),
         }
     }
 
-    /// The arguments, if there are as many as there should be.
+    /// Returns the operation's arguments, or an error unless there are exactly `N`.
     fn arguments<'a, const N: usize>(&self, op: &Raw<'a>) -> Result<&'a [Value; N], String> {
         let count = op.input.len();
         op.input.try_into().map_err(|_| format!("`{}` takes {N} values in `in`, not {count}", op.f))
@@ -275,7 +288,7 @@ impl Reader {
 
     fn unknown<T>(&self, f: &str) -> Result<T, String> {
         let all = self.model.words().join(", ");
-        Err(format!("there is no operation `{f}` here; there are {all}"))
+        Err(format!("unknown operation `{f}` for this model; expected one of {all}"))
     }
 
     fn action(&self, op: &Raw<'_>) -> Result<Action, String> {
@@ -301,7 +314,7 @@ impl Reader {
                     Value::Bool(done) => Some(*done),
                     Value::Null => None,
                     _ if !op.answered() => None,
-                    other => return Err(format!("a cas answers true or false, not {other}")),
+                    other => return Err(format!("a cas must return true or false, not {other}")),
                 };
                 Ok(Action::Cas(Datum::of(old), Datum::of(new), done))
             }
@@ -314,7 +327,9 @@ impl Reader {
             (_, Value::Null) if !self.nil_is_absent => None,
             (Model::Log, Value::Null) => Some(Datum::List(Vec::new())),
             (Model::Log, Value::Array(_)) => Some(Datum::of(op.out)),
-            (Model::Log, other) => return Err(format!("a log reads as a list, not {other}")),
+            (Model::Log, other) => {
+                return Err(format!("a log read must return a list, not {other}"));
+            }
             (_, out) => Some(Datum::of(out)),
         };
         Ok(Action::Read(found))
@@ -325,10 +340,10 @@ impl Reader {
             return Ok(None);
         }
         let told = op.out.as_u64().map(Some);
-        told.ok_or(format!("an append answers a position from 0 on, not {}", op.out))
+        told.ok_or(format!("an append must return a non-negative position, not {}", op.out))
     }
 
-    /// Operations on partitions, each named with its topic if keys are topics.
+    /// Parses Kafka operations. If keys are topics, each partition name is prefixed with its topic.
     fn partitions(&self, ops: &[Raw<'_>]) -> Result<Vec<KafkaOp>, String> {
         let read = |(i, op)| self.kafka(op).map_err(|why| format!("op {}: {why}", i + 1));
         let mut read: Vec<KafkaOp> = ops.iter().enumerate().map(read).collect::<Result<_, _>>()?;
@@ -348,7 +363,7 @@ impl Reader {
         let action = match op.f {
             "send" => {
                 let [partition, value] = self.arguments(op)?;
-                // Clients report -1 or -1001 of what no broker told them, as with acks=0.
+                // Clients report -1 or -1001 when the broker returned no offset, as with acks=0.
                 let none = op.out.is_null() || op.out.as_i64().is_some_and(|offset| offset < 0);
                 let told = op.answered() && !none;
                 let offset = told.then(|| offset(op.out)).transpose()?;
@@ -368,18 +383,19 @@ fn partition_name(value: &Value) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Number(n) => Ok(n.to_string()),
-        other => Err(format!("{other} is no partition: neither a string nor a number")),
+        other => Err(format!("invalid partition {other}; expected a string or a number")),
     }
 }
 
-/// A whole number from 0 on.
+/// Parses a non-negative integer offset.
 fn offset(value: &Value) -> Result<i64, String> {
     let offset = value.as_i64().filter(|offset| *offset >= 0);
-    offset.ok_or(format!("{value} is not an offset, which counts from 0; null is none"))
+    offset
+        .ok_or(format!("invalid offset {value}; expected a non-negative integer, or null for none"))
 }
 
 fn records(op: &Raw<'_>) -> Result<Vec<(String, i64, Datum)>, String> {
-    let wrong = || "a poll answers a list of [partition, offset, value]".to_string();
+    let wrong = || "a poll must return a list of [partition, offset, value]".to_string();
     match op.out {
         Value::Null => Ok(Vec::new()),
         Value::Array(records) => {

@@ -1,11 +1,12 @@
-//! A part made ready for the search: values as states, each operation with what it needs of the value, what
-//! it could use, and what it makes. Failed operations and reads that say nothing are gone.
+//! Preprocesses a subhistory for the search. Values become hashed states, and each operation is
+//! annotated with the values that it requires, may use and produces. Failed operations and reads
+//! without a result are dropped.
 //!
-//! Four tables drive the pruning. `needs`, `wants`, `shuns` and `makes` count, for each value, the operations
-//! left that must find it, that could use it, whose answer depends on not finding it, and that bring it
-//! about; they are exact while nothing is appended.
-//! For values that grow there are the beginnings of what reads found, and the positions that appends were
-//! told. Operations with the same `effect` differ in nothing but the time they have.
+//! Four tables drive pruning. For each value they count the remaining operations that must observe
+//! it (`needs`), could use it (`wants`), have a result that depends on not observing it (`avoids`),
+//! and produce it (`produces`). The counts are exact if nothing is appended. With appends, pruning
+//! uses the prefixes of read results and the positions returned by appends. Operations with the
+//! same `effect` differ only in their time intervals.
 
 mod program_order;
 
@@ -25,11 +26,11 @@ pub(crate) enum Kind {
     Cas { old: State, new: State, done: Option<bool> },
 }
 
-/// One operation to be put in order.
+/// An operation to be linearized.
 #[derive(Clone, Debug)]
 pub(crate) struct Task {
     pub kind: Kind,
-    /// Whether it surely took effect; otherwise it may be left out.
+    /// Whether the operation definitely took effect. If not, a linearization may omit it.
     pub required: bool,
     pub call: i64,
     /// `i64::MAX` if it may take effect at any later time.
@@ -40,36 +41,39 @@ pub(crate) struct Task {
     pub precedes: bool,
     /// Its index among the operations of the part.
     pub source: usize,
-    /// Its share in the hash of a set of operations.
+    /// The task's contribution to the hash of a set of operations.
     pub bits: u128,
     pub effect: u32,
     pub needs: Option<u32>,
     pub wants: Option<u32>,
     pub makes: Option<u32>,
-    /// The value that a compare-and-set must not find, or leaves alone only if it does not find it.
+    /// The expected value of a compare-and-set that failed or has no result. It is a no-op only if
+    /// the current value differs.
     pub shuns: Option<u32>,
-    /// Whether its answer can be wrong.
+    /// Whether the operation has a result that constrains the order.
     pub bound: bool,
-    /// For a write or compare-and-set of a value that grows: the paths of which it makes a beginning.
+    /// For a write or compare-and-set in a history with appends: the paths that its value is a
+    /// prefix of.
     pub begins: Vec<u32>,
-    /// For a write or append to a value that is also written: the paths that may contain what it brings.
+    /// For a write or append in a history with both: the paths that may contain its value.
     pub used: Vec<u32>,
-    /// For a read of a value that grows: its path.
+    /// For a read in a history with appends: the index of its path.
     pub path: u32,
 }
 
-/// What a read found of a value that grows.
+/// A read result in a history with appends, and the ways to build it.
 pub(crate) struct Path {
     pub state: State,
     pub begins: Vec<u128>,
-    /// Where a value that is also written can come from: from this length by that effect to that length.
+    /// Appends that may build the result, as (length before, effect, length after). Set only if the
+    /// history also has writes.
     pub steps: Vec<(u32, u32, u32)>,
-    /// Which tasks write a beginning of it, and how long that is.
+    /// The tasks that write a prefix of the result, as (task, prefix length).
     pub starts: Vec<(u32, u32)>,
 }
 
 impl Path {
-    /// Whether appending may lead from `state` to what was found.
+    /// Whether appends could turn `state` into this read result.
     pub(crate) fn continues(&self, state: State) -> bool {
         let shape = state.shape;
         let found = self.state;
@@ -87,7 +91,7 @@ impl Path {
     }
 }
 
-/// A part made ready.
+/// A subhistory preprocessed for the search.
 pub(crate) struct Plan {
     pub tasks: Vec<Task>,
     pub init: State,
@@ -96,22 +100,23 @@ pub(crate) struct Plan {
     pub effects: usize,
     /// Whether anything is appended.
     pub grows: bool,
-    /// Whether what is absent grows into a list even by a string.
+    /// Whether appending to an absent value gives a list even if the item is a string.
     pub lists: bool,
-    /// Whether no answer depends on a value being different from another.
+    /// Whether no result depends on two values being different.
     pub plain: bool,
-    /// Whether `begins` is known.
+    /// Whether each task's `prefix_of` was computed.
     pub bases: bool,
-    /// Whether a value that grows is also written, and `used` is known.
+    /// Whether the history has both appends and writes, and each task's `used` was computed.
     pub mixed: bool,
     pub paths: Vec<Path>,
-    /// Tasks that are reads, by their return.
+    /// The read tasks, in completion order.
     pub reads: Vec<u32>,
-    /// How many appends were told each position.
+    /// The number of appends that returned each position.
     pub positions: BTreeMap<u64, u32>,
 }
 
-/// Pairs of reads and writes up to which it is worth knowing which write begins which read.
+/// The maximum number of (read, write) pairs for which it is worth computing which writes are
+/// prefixes of which reads.
 const PAIRS: usize = 4_000_000;
 
 impl Plan {
@@ -144,9 +149,9 @@ impl Plan {
         plan
     }
 
-    /// A plan of the same part in which no answer depends on a value being different from another:
-    /// compare-and-sets that did not match are gone, and those without an answer need not be done. It asks
-    /// for less, so what it cannot explain nobody can.
+    /// Builds a relaxed plan in which no result depends on two values being different. Mismatched
+    /// compare-and-sets are dropped, and those without a result become optional. If the relaxed
+    /// plan is not linearizable, neither is the original.
     pub(crate) fn relaxed(part: &Part, order: &ProgramOrder) -> Plan {
         let mut part = part.clone();
         for op in &mut part.ops {
@@ -159,8 +164,8 @@ impl Plan {
         Plan::of(&part, order)
     }
 
-    /// Whether some answer cannot be explained whatever the order: nobody makes that value in time, or
-    /// two appends were told one position.
+    /// Detects results that no order can explain: a required value is not produced in time, or two
+    /// appends returned the same position.
     pub(crate) fn hopeless(&self) -> Option<i64> {
         if self.positions.values().any(|told| *told > 1) {
             return Some(i64::MIN);
@@ -181,7 +186,7 @@ impl Plan {
         hopeless.then_some(i64::MIN)
     }
 
-    /// Gives values and effects their numbers.
+    /// Assigns numeric ids to values and effects.
     fn number(&mut self) {
         let mut classes = BTreeMap::from([(self.init.hash, 0_u32)]);
         let mut effects = BTreeMap::new();
@@ -224,7 +229,7 @@ impl Plan {
         (self.classes, self.effects) = (classes.len(), effects.len());
     }
 
-    /// Leaves out writes of unknown outcome whose value nobody could have used.
+    /// Drops indeterminate writes whose value no operation could have used.
     fn drop_unwanted(&mut self) {
         if self.grows || !self.plain {
             return;
@@ -247,14 +252,15 @@ impl Plan {
         self.tasks.retain(|t| t.required || !unwanted(t));
     }
 
-    /// What is known of a value that grows.
+    /// Builds the paths and position counts for a history with appends.
     fn trace(&mut self, part: &Part) {
         let reads = self.tasks.iter().enumerate().filter(|(_, t)| matches!(t.kind, Kind::Read(_)));
         let mut reads: Vec<u32> = reads.map(|(i, _)| i as u32).collect();
-        // The longest first: most others are beginnings of it, and need no path of their own.
+        // Longest first: most other results are prefixes of the longest and need no path of their
+        // own.
         reads.sort_by_key(|i| match self.tasks[*i as usize].kind {
             Kind::Read(found) => std::cmp::Reverse(found.len),
-            _ => unreachable!("only reads are here"),
+            _ => unreachable!("the list contains only reads"),
         });
         let mut known: BTreeMap<u128, u32> = BTreeMap::new();
         for i in &reads {
@@ -262,7 +268,7 @@ impl Plan {
             let Kind::Read(state) = task.kind else { continue };
             task.path = *known.entry(state.hash).or_insert_with(|| {
                 let Action::Read(Some(found)) = &part.ops[task.source].action else {
-                    unreachable!("a read that says something")
+                    unreachable!("a read task always has a result")
                 };
                 let begins = State::beginnings(found);
                 self.paths.push(Path { state, begins, steps: Vec::new(), starts: Vec::new() });
@@ -289,7 +295,7 @@ impl Plan {
         }
     }
 
-    /// Which paths may contain what is written or appended.
+    /// Computes which paths may contain each written or appended value.
     fn uses(&mut self, part: &Part) {
         let mut founds = vec![&Datum::Absent; self.paths.len()];
         for i in &self.reads {
@@ -323,7 +329,7 @@ impl Plan {
     }
 }
 
-/// The appends that may lead to what was found, from where to where.
+/// Returns the appends that may lead to `found`, as (length before, effect, length after).
 fn steps(tasks: &[Task], found: &Datum) -> Vec<(u32, u32, u32)> {
     let items: BTreeMap<u32, &Datum> = tasks
         .iter()
@@ -362,7 +368,7 @@ fn appends(op: &Op) -> bool {
     op.status != Status::Fail && matches!(op.action, Action::Append(..))
 }
 
-/// Whether lists are in use, so that what is absent is an empty one.
+/// Whether the history uses lists, so that an absent value acts as the empty list.
 pub(crate) fn in_lists(part: &Part) -> bool {
     let list = |datum: &Datum| matches!(datum, Datum::List(_));
     let ops = part.ops.iter().filter(|op| op.status != Status::Fail);
@@ -375,7 +381,8 @@ pub(crate) fn in_lists(part: &Part) -> bool {
         })
 }
 
-/// The task that an operation is, unless it says nothing.
+/// Converts an operation to a task. Returns `None` for a failed operation or a read without a
+/// result.
 fn task(source: usize, op: &Op) -> Option<Task> {
     let required = op.end().is_some();
     let kind = match (&op.action, op.status) {

@@ -1,9 +1,10 @@
-//! Histories as other programs record them: one event after another, a call or its return, as Jepsen,
-//! Maelstrom and porcupine's tests write them. `Sniffer` tells the dialect, `Recording` takes the lines and
-//! pairs the events, and `Recording::judge` finds the model, the verdict and the shortest prefix that shows
-//! it. Lines of this program's own JSONL come here if their model is one that `crate::parse` does not know.
+//! Histories recorded by other tools as a sequence of invocations and completions, as written by
+//! Jepsen, Maelstrom and porcupine's tests. `Sniffer` detects the format, and `Recording` parses
+//! the lines and pairs the events. `Recording::judge` determines the model, the verdict and the
+//! shortest failing prefix. Lines of Wavetank's own JSONL are handled here if `crate::parse` does
+//! not support their model.
 //!
-//! Left out: files, gzip and clocks, which are the caller's.
+//! The caller handles files, gzip and clocks.
 
 mod counts;
 mod cycle;

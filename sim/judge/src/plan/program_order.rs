@@ -19,8 +19,8 @@ struct Inherited {
     call: i64,
 }
 
-/// Sets `after` and `precedes` of the tasks. An ancestor that is not a required task (it is still open in
-/// this prefix, or its result says nothing) is skipped, which only relaxes the order.
+/// Sets `after` and `precedes` of the tasks. An ancestor that is not a required task (it is still
+/// pending in this prefix, or has no usable result) is skipped, which only relaxes the order.
 pub(crate) fn link(tasks: &mut [Task], order: &ProgramOrder) {
     if order.is_empty() {
         return;

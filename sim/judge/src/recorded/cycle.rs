@@ -1,19 +1,26 @@
-//! Cycles among transactions, by Adya's names. An edge says that one must come before another: `ww`, it wrote
-//! what the other wrote over; `wr`, it wrote what the other read; `rw`, it read what the other wrote over;
-//! `rt`, it returned before the other was called. G0 is a cycle of `ww`, G1c one with `wr` too, G-single has
-//! one `rw`, G-nonadjacent several of which none follows another, G2 any others.
+//! Finds dependency cycles among transactions, named as by Adya. An edge from A to B means that A
+//! must precede B:
 //!
-//! Whether there is a forbidden cycle is decided by strongly connected components, in linear time. A
-//! smallest is looked for breadth first from edge after edge, within a bound on the work that is linear too;
-//! beyond it the smallest so far is told. Sources: Adya, Weak Consistency (1999); Kingsbury and Alvaro, Elle
-//! (2020); Cerone and Gotsman, Analysing Snapshot Isolation (2016); Kosaraju's algorithm.
+//! - `ww`: B overwrote A's write.
+//! - `wr`: B read A's write.
+//! - `rw`: B overwrote a value that A read.
+//! - `rt`: A completed before B was invoked.
+//!
+//! G0 is a cycle of `ww` edges, and G1c also has `wr` edges. G-single has one `rw` edge,
+//! G-nonadjacent has several with no two adjacent, and G2 is any other cycle.
+//!
+//! Strongly connected components decide in linear time whether a forbidden cycle exists. A
+//! breadth-first search from each edge then looks for a shortest one. If it exceeds a linear work
+//! limit, the shortest cycle so far is reported. Sources: Adya, Weak Consistency (1999); Kingsbury
+//! and Alvaro, Elle (2020); Cerone and Gotsman, Analysing Snapshot Isolation (2016); Kosaraju's
+//! algorithm.
 
 use std::collections::VecDeque;
 
 use super::options::Consistency;
 use crate::datum::Datum;
 
-/// Why one transaction comes before another.
+/// The type of a dependency between two transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Ww,
@@ -31,10 +38,10 @@ pub(crate) struct Edge<'a> {
     pub about: [&'a Datum; 3],
 }
 
-/// From a node to a node, by the edge of this number.
+/// A graph arc: (source node, target node, edge index).
 type Arc = (usize, usize, usize);
 
-/// Per node where its arcs lead, and by which edge.
+/// Adjacency lists: the (target node, edge index) pairs of each node.
 struct Graph {
     starts: Vec<usize>,
     arcs: Vec<(usize, usize)>,
@@ -58,7 +65,7 @@ impl Graph {
     }
 }
 
-/// The arcs that lie on some cycle.
+/// Returns the arcs that are part of a cycle.
 fn cyclic(nodes: usize, mut arcs: Vec<Arc>) -> Vec<Arc> {
     let graph = Graph::of(nodes, arcs.iter().copied());
     let mut seen = vec![false; nodes];
@@ -94,7 +101,8 @@ fn cyclic(nodes: usize, mut arcs: Vec<Arc>) -> Vec<Arc> {
     arcs
 }
 
-/// The edges of a smallest cycle that begins with a `first` edge and goes on by those that are `then`.
+/// Returns the edges of a shortest cycle whose first edge satisfies `first` and whose other edges
+/// satisfy `then`.
 fn smallest(
     nodes: usize,
     arcs: Vec<Arc>,
@@ -105,7 +113,7 @@ fn smallest(
     let graph = Graph::of(nodes, arcs.iter().copied().filter(|arc| then(arc.2)));
     let mut work = 1_000_000 + 20 * arcs.len();
     let mut best: Option<Vec<usize>> = None;
-    // Per node: the round that reached it last, from where, and by which edge.
+    // For each node: the last search round that reached it, its predecessor, and the edge taken.
     let mut reached = vec![(usize::MAX, 0, 0); nodes];
     for (round, (goal, start, edge)) in arcs.iter().filter(|arc| first(arc.2)).enumerate() {
         let most = best.as_ref().map_or(usize::MAX, Vec::len);
@@ -137,7 +145,7 @@ fn smallest(
     best
 }
 
-/// The cycles that a level forbids, a smallest of each kind that is found, each with its name.
+/// Returns the name and a shortest example of each type of cycle found that `level` forbids.
 pub(crate) fn forbidden<'a>(
     nodes: usize,
     edges: &[Edge<'a>],
@@ -149,7 +157,7 @@ pub(crate) fn forbidden<'a>(
     let rw = |edge| kind(edge) == Kind::Rw;
     let any = |_| true;
     let mut found: Vec<(&'static str, Vec<Edge<'a>>)> = Vec::new();
-    // Real time is called on only if nothing is wrong without it.
+    // Real-time edges are used only if there is no cycle without them.
     for timed in [false, true] {
         if arcs.is_empty() || !found.is_empty() {
             break;
@@ -164,7 +172,8 @@ pub(crate) fn forbidden<'a>(
         ];
         if level != Consistency::ReadCommitted {
             cycles.push(smallest(nodes, up_to(Kind::Rw), rw, |edge| !rw(edge)));
-            // Each node has a twin to which `rw` leads, and from which it does not.
+            // Each node has a copy that `rw` edges enter but never leave, which rules out adjacent
+            // `rw` edges.
             let twins = up_to(Kind::Rw).into_iter().flat_map(|(from, to, edge)| match rw(edge) {
                 true => [Some((from, nodes + to, edge)), None],
                 false => [Some((from, to, edge)), Some((nodes + from, to, edge))],
@@ -185,7 +194,7 @@ pub(crate) fn forbidden<'a>(
     found
 }
 
-/// Real time needs no steps in between.
+/// Merges consecutive real-time edges, since real-time order is transitive.
 fn joined<'a>(edges: impl Iterator<Item = Edge<'a>>) -> Vec<Edge<'a>> {
     let mut cycle: Vec<Edge<'a>> = edges.collect();
     let first = cycle.iter().position(|edge| edge.kind != Kind::Rt).unwrap_or(0);

@@ -1,36 +1,36 @@
-//! Which program wrote a file, told by its first lines and never by its name, and the lines of Jepsen's
-//! logs: `process type f value`, alone as in `history.txt` or behind whatever a logger puts before them.
-//! A log may begin with anything, so lines are looked at until one decides.
+//! Detects a history's format from the file's first lines, never from its name. Also parses Jepsen
+//! log lines: `process type f value`, either bare as in `history.txt` or after a logger's prefix. A
+//! log may start with arbitrary text, so lines are examined until one determines the format.
 //!
-//! Left out: Fressian and the `.jepsen` files of newer versions, which are binary.
+//! Not supported: the binary Fressian format and the `.jepsen` files of newer versions.
 
 use super::json::has_key;
 
-/// How a history is written.
+/// The file format of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Dialect {
-    /// This program's own: a whole history in each line.
+    /// Wavetank's own format: one whole history per line.
     Jsonl,
-    /// A map for each event.
+    /// One EDN map per event.
     Edn,
-    /// A line for each event, among others that say nothing.
+    /// One log line per event, mixed with unrelated lines.
     Log,
     /// A JSON object for each event, one after another or in an array.
     Json,
 }
 
-/// Looks at the first lines of a file.
+/// Detects the format of a file from its first lines.
 #[derive(Debug, Default)]
 pub struct Sniffer {
-    /// Whether a line was seen with which neither EDN nor JSON begins.
+    /// Whether a line was seen that cannot start EDN or JSON.
     prose: bool,
     /// Whether a JSON object has begun whose keys so far fit both an event and a whole history.
     in_object: bool,
 }
 
 impl Sniffer {
-    /// The dialect, if the next line decides it.
+    /// Examines the next line, and returns the format once it is determined.
     pub fn line(&mut self, line: &str) -> Option<Dialect> {
         let line = line.trim();
         let rest = line.trim_start_matches(|c: char| c.is_whitespace() || "[(,".contains(c));
@@ -55,7 +55,7 @@ impl Sniffer {
         None
     }
 
-    /// Tells JSON events from whole histories by the keys of the first object.
+    /// Distinguishes JSON events from whole histories by the keys of the first object.
     fn json(&mut self, line: &str) -> Option<Dialect> {
         if has_key(line, &["ops", "model"]) {
             return Some(Dialect::Jsonl);
@@ -68,12 +68,12 @@ impl Sniffer {
     }
 }
 
-/// The event of a line of a log.
+/// An event parsed from a log line.
 pub(crate) struct Logged<'a> {
     pub process: &'a str,
     pub kind: &'a str,
     pub f: &'a str,
-    /// The value, and perhaps an error behind it.
+    /// The value, optionally followed by an error.
     pub rest: &'a str,
 }
 
@@ -82,12 +82,12 @@ fn next(text: &str) -> (&str, &str) {
     text.split_once(char::is_whitespace).unwrap_or((text, ""))
 }
 
-/// The event that a line tells of, if it does.
+/// Parses the event in a log line, if there is one.
 pub(crate) fn logged(line: &str) -> Option<Logged<'_>> {
     let number = |word: &str| word.parse::<i64>().is_ok();
     let mut before = ["", "", ""];
     let mut rest = line;
-    // No logger puts more words before it.
+    // No logger's prefix is longer than this many words.
     for _ in 0..16 {
         let (word, after) = next(rest);
         if let ":invoke" | ":ok" | ":fail" | ":info" = word {

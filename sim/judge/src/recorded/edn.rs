@@ -1,17 +1,17 @@
-//! A reader of EDN (github.com/edn-format/edn) that is given a line at a time and hands out each operation
-//! when its map closes, so a vector of a million operations is never held, and one that is still being
-//! written can be read. It does not recurse. Forms nest at most 64 deep, and all lines together hold at
-//! most 50 million of them.
+//! A streaming, non-recursive parser for EDN (github.com/edn-format/edn). It takes one line at a
+//! time and returns each operation when its map closes. A vector of a million operations is
+//! therefore never held in memory, and a file can be read while it is being written. Forms may nest
+//! 64 levels deep, and the input may contain 50 million forms.
 //!
-//! A form becomes a `Datum`: lists and vectors are lists, a set is its sorted list, a map its sorted list of
-//! pairs; keywords, symbols, characters and numbers that are not whole keep their spelling. Tags are
-//! dropped. Left out: what tags mean, and any difference between those kinds of collection.
+//! Each form becomes a `Datum`. Lists and vectors become lists, a set becomes a sorted list, and a
+//! map becomes a sorted list of pairs, so collection types are not distinguished. Keywords,
+//! symbols, characters and non-integer numbers keep their source text. Tags are ignored.
 
 use crate::datum::Datum;
 
 /// How deep forms may nest.
 const DEPTH: usize = 64;
-/// The most forms.
+/// The maximum number of forms in the input.
 const FORMS: u64 = 50_000_000;
 
 /// A collection that is not closed yet.
@@ -19,38 +19,38 @@ struct Open {
     /// `(`, `[`, `{`, or `#` for a set.
     by: char,
     items: Vec<Datum>,
-    /// Forms that `#_` has said to drop.
+    /// The number of upcoming forms to discard because of `#_`.
     dropped: usize,
 }
 
-/// What is known between two lines.
+/// The parser state carried between lines.
 #[derive(Default)]
 pub(crate) struct Parser {
     open: Vec<Open>,
-    /// A string that goes on.
+    /// An unterminated string that continues on the next line.
     text: Option<String>,
     dropped: usize,
     forms: u64,
-    /// Whether any form is wanted, and only one; else maps, alone or in a list.
+    /// Whether to parse a single form of any type. Otherwise maps are expected, bare or in a list.
     single: bool,
     done: Vec<Datum>,
     /// Whether a list around all operations has ended.
     pub closed: bool,
 }
 
-/// The value that a text spells in EDN.
+/// Parses a single EDN value.
 ///
 /// # Errors
-/// One sentence if it spells none, or more than one.
+/// Returns a one-sentence message unless `text` contains exactly one value.
 pub fn value(text: &str) -> Result<Datum, String> {
     match Parser::default().first(text)? {
         (value, rest) if rest.trim().is_empty() => Ok(value),
-        _ => Err("more than one value; a string stands in double quotes".to_string()),
+        _ => Err("more than one value; put strings in double quotes".to_string()),
     }
 }
 
 impl Parser {
-    /// The maps that end in this line.
+    /// Parses a line and returns the maps that end in it.
     pub(crate) fn line(&mut self, line: &str) -> Result<Vec<Datum>, String> {
         let mut rest = line;
         while !rest.is_empty() {
@@ -59,7 +59,7 @@ impl Parser {
         Ok(std::mem::take(&mut self.done))
     }
 
-    /// The first form of a text that stands by itself, and what is behind it.
+    /// Parses the first form of a standalone text. Returns the form and the remaining text.
     pub(crate) fn first<'a>(&mut self, mut rest: &'a str) -> Result<(Datum, &'a str), String> {
         *self = Parser { forms: self.forms, single: true, ..Parser::default() };
         while !rest.is_empty() {
@@ -68,10 +68,10 @@ impl Parser {
                 return Ok((form, rest));
             }
         }
-        Err("a value is missing, or does not end".to_string())
+        Err("missing or unterminated value".to_string())
     }
 
-    /// Whether all that was begun has ended.
+    /// Whether every collection and string has been closed.
     pub(crate) fn whole(&self) -> bool {
         self.open.is_empty() && self.text.is_none()
     }
@@ -95,7 +95,7 @@ impl Parser {
                 return Ok(chars.as_str());
             }
             (_, second) => {
-                // The character after a backslash ends nothing.
+                // The character after a backslash is never a delimiter.
                 let from = if first == '\\' { chars.as_str() } else { after };
                 let ends = |c: char| c.is_whitespace() || ",;\"()[]{}".contains(c);
                 let len = rest.len() - from.len() + from.find(ends).unwrap_or(from.len());
@@ -122,8 +122,8 @@ impl Parser {
                     Some('u') => {
                         let digits: String = chars.by_ref().take(4).collect();
                         let code = u32::from_str_radix(&digits, 16);
-                        let code = code.map_err(|_| "`\\u` without its four digits")?;
-                        // Half of a surrogate pair stays as it is spelled.
+                        let code = code.map_err(|_| "`\\u` must be followed by four hex digits")?;
+                        // A lone surrogate is kept as its escape sequence.
                         match char::from_u32(code) {
                             Some(c) => text.push(c),
                             None => text.push_str(&format!("\\u{code:04x}")),
@@ -141,7 +141,7 @@ impl Parser {
 
     fn begin(&mut self, by: char) -> Result<(), String> {
         if self.open.len() == DEPTH {
-            return Err(format!("nested more than {DEPTH} deep"));
+            return Err(format!("nested more than {DEPTH} levels deep"));
         }
         self.closed = false;
         self.open.push(Open { by, items: Vec::new(), dropped: 0 });
@@ -152,10 +152,10 @@ impl Parser {
         let fits =
             |open: &Open| matches!((open.by, with), ('(', ')') | ('[', ']') | ('{' | '#', '}'));
         let open = self.open.pop().filter(fits);
-        let Open { by, mut items, .. } = open.ok_or_else(|| format!("`{with}` closes nothing"))?;
+        let Open { by, mut items, .. } = open.ok_or_else(|| format!("unmatched `{with}`"))?;
         if by == '{' {
             if items.len() % 2 == 1 {
-                return Err("a map in which a key has no value".to_string());
+                return Err("a map has a key without a value".to_string());
             }
             let mut flat = items.into_iter();
             let pair = || Some(Datum::List(vec![flat.next()?, flat.next()?]));
@@ -183,10 +183,7 @@ impl Parser {
             None if self.dropped > 0 => self.dropped -= 1,
             _ if self.single || map => self.done.push(form),
             _ => {
-                return Err(format!(
-                    "{} stands where the map of an operation should",
-                    brief(&form)
-                ));
+                return Err(format!("expected an operation map, found {}", brief(&form)));
             }
         }
         Ok(())
@@ -204,7 +201,7 @@ fn atom(word: &str) -> Datum {
     }
 }
 
-/// A keyword without its colon, a symbol or a string.
+/// Returns the text of a keyword (without its colon), symbol or string.
 pub(crate) fn word(form: &Datum) -> Option<&str> {
     match form {
         Datum::Other(word) => Some(word.strip_prefix(':').unwrap_or(word)),
@@ -213,7 +210,7 @@ pub(crate) fn word(form: &Datum) -> Option<&str> {
     }
 }
 
-/// The items of a collection; of anything else none.
+/// Returns the items of a collection, or an empty slice for any other form.
 pub(crate) fn items(form: &Datum) -> &[Datum] {
     if let Datum::List(items) = form { items } else { &[] }
 }
@@ -223,7 +220,7 @@ pub(crate) fn pair(form: &Datum) -> Option<(&Datum, &Datum)> {
     if let [a, b] = items(form) { Some((a, b)) } else { None }
 }
 
-/// A form as EDN spells it.
+/// Formats a form as EDN.
 pub(crate) fn spelled(form: &Datum) -> String {
     match form {
         Datum::Absent => "nil".to_string(),

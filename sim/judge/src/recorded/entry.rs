@@ -55,7 +55,7 @@ pub struct Entry {
     pub process: Option<String>,
     /// `:f`, the name of the operation, without a colon.
     pub f: String,
-    /// `:key`, which tells independent objects apart.
+    /// `:key`, which distinguishes independent objects.
     pub key: Option<Datum>,
     /// `:value`: the argument of an invocation, or the result of a completion.
     pub value: Datum,
@@ -85,11 +85,7 @@ impl Entry {
         }
     }
 
-    /// Parses a line that holds one JSON object or one EDN map, which may be tagged. Returns `None` for an
-    /// event of the nemesis. Unknown fields are ignored.
-    ///
-    /// # Errors
-    /// One sentence that says what is wrong with the line and what was expected.
+    /// Returns a one-sentence message with the problem and the expected input.
     pub fn parse(line: &str) -> Result<Option<Entry>, String> {
         let fields = Fields::of(one_map(line.trim())?);
         let has_f = fields.has("f");
@@ -125,7 +121,7 @@ impl Entry {
         format!("{{{}}}", fields.join(", "))
     }
 
-    /// Refuses an invocation that lacks its argument.
+    /// Rejects an invocation that lacks its argument.
     pub(crate) fn check_input(&self) -> Result<(), String> {
         let needed = self.kind == Kind::Invoke && NEEDS_INPUT.contains(&self.f.as_str());
         if needed && self.value == Datum::Absent {

@@ -1,8 +1,9 @@
-//! What a history is about, told by its operations: the model by their names and the shapes of their values,
-//! and whether values are Jepsen's `[key value]` tuples of independent objects. They are if every invocation
-//! has a pair, reads too, so a register that holds pairs is not taken for many.
+//! Infers a history's model from the names of its operations and the shapes of their values. Also
+//! detects whether values are Jepsen's `[key value]` tuples for independent objects. That requires
+//! a pair in every invocation, including reads, so a register that holds pairs is not mistaken for
+//! many registers.
 //!
-//! Left out: guessing a first value, but for porcupine's keys, which begin as the empty string.
+//! Initial values are not inferred, except for porcupine's keys, which start as the empty string.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use super::recording::Call;
 use crate::datum::Datum;
 use crate::history::Status;
 
-/// The steps of a transaction, if the value is one.
+/// Returns the micro-operations of `value`, if it is a transaction.
 pub(crate) fn steps(value: &Datum) -> impl Iterator<Item = (&str, &Datum)> {
     items(value).iter().filter_map(|step| match items(step) {
         [f @ Datum::Other(_), _, value] => Some((word(f)?, value)),
@@ -33,12 +34,12 @@ pub(crate) fn tupled(calls: &[Call]) -> bool {
     calls.iter().all(fits)
 }
 
-/// The value of an operation without its key.
+/// Returns an operation's value without its key.
 pub(crate) fn bare(value: &Datum, tupled: bool) -> &Datum {
     pair(value).filter(|_| tupled).map_or(value, |(_, value)| value)
 }
 
-/// The model of some operations. A workload that no model covers completely is refused.
+/// Infers the model of `calls`. Rejects a workload that no model covers completely.
 pub(crate) fn model(calls: &[Call], tupled: bool, has_init: bool) -> Result<Model, String> {
     let model = closest(calls, tupled)?;
     let has_steps = |call: &Call| steps(bare(&call.input, tupled)).next().is_some();
@@ -48,7 +49,8 @@ pub(crate) fn model(calls: &[Call], tupled: bool, has_init: bool) -> Result<Mode
         |call: &&Call| names(model).contains(&call.f.as_str()) || transactional && has_steps(call);
     if let Some(call) = calls.iter().find(|call| !known(call)) {
         return Err(call.wrong(&format!(
-            "no model for this workload; the closest is {}, where there are {}; `judge --help` lists all",
+            "no model for this workload; the closest is {}, which supports {}; `judge --help` \
+             lists all models",
             model.word(),
             names(model).join(", ")
         )));
@@ -117,11 +119,14 @@ fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
         Model::Register
     } else {
         let names = tame(&names.into_iter().collect::<Vec<_>>().join(", "), 80);
-        return Err(format!("no model has the operations {names}; `judge --help` lists them"));
+        return Err(format!(
+            "no model supports the operations {names}; `judge --help` lists all models"
+        ));
     })
 }
 
-/// A set is read as a collection and a counter as a number; unread, only a counter gets the same twice.
+/// Chooses between set and counter. Reads of a set return a collection, and reads of a counter
+/// return a number. Without read results, adding the same number twice implies a counter.
 fn added(calls: &[Call], tupled: bool) -> Model {
     let (reads, adds): (Vec<&Call>, Vec<&Call>) = calls.iter().partition(|call| call.f == "read");
     let mut found = reads.iter().map(|call| bare(&call.output, tupled));
@@ -134,7 +139,8 @@ fn added(calls: &[Call], tupled: bool) -> Model {
     }
 }
 
-/// Whether keys begin as the empty string: that is read, and nothing tells of absence.
+/// Whether keys start as the empty string: some `get` returns it, and no operation or result
+/// implies absent keys.
 pub(crate) fn begins_empty(calls: &[Call], tupled: bool) -> bool {
     let empty = Datum::Text(String::new());
     let gets = calls.iter().filter(|call| call.f == "get" && call.status == Status::Ok);

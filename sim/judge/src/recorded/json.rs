@@ -19,7 +19,7 @@ pub(crate) fn parse(text: &str) -> Result<Datum, String> {
 fn convert(value: &Value, depth: usize) -> Result<Datum, String> {
     match value {
         Value::Array(_) | Value::Object(_) if depth >= DEPTH => {
-            Err(format!("nested more than {DEPTH} deep"))
+            Err(format!("nested more than {DEPTH} levels deep"))
         }
         Value::Array(items) => {
             let items = items.iter().map(|item| convert(item, depth + 1));

@@ -1,7 +1,8 @@
-//! A line of this program's own JSONL, whatever its model. Those that `crate::parse` reads are left to it.
-//! The others, and `kv` with ranges or deletes, become a recording: `in` is the value of the invocation (a
-//! list for `cas`, `range` and `txn`, else its one item), `out` that of the return, and positions are
-//! numbered anew, calls first where they are equal. The fields and their limits are the same.
+//! Parses a line of Wavetank's own JSONL, for any model. Models that `crate::parse` supports are
+//! delegated to it. The others, and `kv` with ranges or deletes, become a `Recording`. `in` is the
+//! invocation's value (a list for `cas`, `range` and `txn`, otherwise its single item), and `out`
+//! is the completion's value. Positions are renumbered, with invocations first on ties. The fields
+//! and their limits are those of `crate::parse`.
 
 use serde_json::{Map, Value};
 
@@ -14,20 +15,21 @@ use crate::history::Status;
 use crate::judgement::{Content, History};
 use crate::line::{id, nil_is_absent, ops, raw, readable};
 
-/// What a line holds.
+/// A parsed JSONL line.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "boxing a variant would break the released API")]
 pub enum Line {
-    /// A history that `crate::parse` reads, still to be judged.
+    /// A history parsed by `crate::parse`, not yet checked.
     History(History),
     /// The id and the verdict of any other history, or of one in which no operation succeeded.
     Judged(Value, Report),
 }
 
-/// Reads a line. It says its model and first value itself; of the options, consistency and budget count.
+/// Parses a line. The line specifies its own model and initial value, so only the consistency level
+/// and budget of `options` apply.
 ///
 /// # Errors
-/// One sentence if it is not a history.
+/// Returns a one-sentence message if the line is not a valid history.
 pub fn line(text: &str, options: &Options) -> Result<Line, String> {
     let why = match crate::parse(text) {
         Ok(history) if any_succeeded(&history) => return Ok(Line::History(history)),
@@ -61,7 +63,7 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
     let init = match line.get("init") {
         Some(Value::Object(keys)) => {
             for (key, value) in keys {
-                // JSON has no other way to name a key that is a number.
+                // JSON object keys are always strings, so a numeric key appears as one.
                 let number = key.parse().ok().map(Datum::Int);
                 let text = Datum::Text(key.clone());
                 let key = number.filter(|_| !names(&recording, &text)).unwrap_or(text);
@@ -88,7 +90,7 @@ fn any_succeeded(history: &History) -> bool {
     }
 }
 
-/// Whether keys are strings, as this one is.
+/// Whether the recording's keys have the same type as `like`.
 fn names(recording: &Recording, like: &Datum) -> bool {
     use super::edn::items;
     let key = recording.calls.iter().find_map(|call| match call.f.as_str() {

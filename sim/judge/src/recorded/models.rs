@@ -1,6 +1,7 @@
-//! Which check a model gets, and what that check promises. Each model has the check that its recorders use
-//! themselves, so that a system is not accused of breaking what it never promised: sets and counters are
-//! often replicated lazily, and transactions need not keep to real time. A consistency asks for more or less.
+//! Selects the checker for a model and describes what it verifies. By default each model gets the
+//! checker that the recording tools use, so a system is not failed for a guarantee it never made:
+//! sets and counters are often replicated lazily, and transactions need not respect real-time
+//! order. An explicit consistency level makes the check stronger or weaker.
 
 mod append;
 mod counter;
@@ -18,12 +19,12 @@ use super::options::{Consistency, Model};
 use super::view::{Case, Outcome};
 use crate::datum::Datum;
 
-/// What is wrong with a history up to an event.
+/// Checks the prefix of a history up to event `last`.
 pub(crate) fn check(case: &Case<'_>, last: i64) -> Result<Outcome, String> {
     let mut outcome = Outcome::default();
     let mut budget = case.options.budget;
     let mut objects = case.objects(last)?;
-    // A large one may use up the budget.
+    // Smallest objects first, because a large one may exhaust the budget.
     objects.sort_by_key(Vec::len);
     let eventual = counter::eventual(case);
     for views in &objects {
@@ -47,7 +48,7 @@ pub(crate) fn check(case: &Case<'_>, last: i64) -> Result<Outcome, String> {
     Ok(outcome)
 }
 
-/// Whether linearizability is checked, and a sentence on what is and what is not.
+/// Returns whether linearizability is checked, and a description of what is and is not checked.
 pub(crate) fn promise(case: &Case<'_>) -> Result<(bool, String), String> {
     use Consistency::{Durable, Eventual, Linearizable};
     let model = case.model;
@@ -58,7 +59,10 @@ pub(crate) fn promise(case: &Case<'_>) -> Result<(bool, String), String> {
         Model::Set | Model::Queue | Model::Mutex | Model::Kafka | Model::ListAppend
     );
     if begun && empty && case.init != Datum::List(Vec::new()) {
-        return Err(format!("{} has no first value; it begins with nothing", model.word()));
+        return Err(format!(
+            "the {} model takes no initial value; it always starts empty",
+            model.word()
+        ));
     }
     let less = match (model, level) {
         (Model::Mutex, Some(Durable)) => {
@@ -71,16 +75,17 @@ pub(crate) fn promise(case: &Case<'_>) -> Result<(bool, String), String> {
             return Ok((false, txn::promise(case)));
         }
         (Model::Set, None | Some(Eventual)) => {
-            "nothing is lost or made up; not checked: stale reads"
+            "no elements are lost or unexpected; not checked: stale reads"
         }
         (Model::Counter, None | Some(Eventual)) if counter::eventual(case) => {
-            "the final reads are sums of what was added; not checked: earlier reads"
+            "the final reads equal the sum of the adds; not checked: earlier reads"
         }
         (Model::Counter, None) => {
-            "each read lies between what was and may have been added; not checked: order"
+            "each read is within the bounds set by acknowledged and attempted adds; not checked: \
+             order"
         }
         (Model::Queue, Some(Eventual)) => {
-            "nothing is made up, taken twice, or left by a drain; not checked: order"
+            "no values are unexpected, dequeued twice, or left after a drain; not checked: order"
         }
         (Model::Kafka, None) => {
             "the anomalies of sends and polls; not checked: transactions, committed offsets"
@@ -95,7 +100,10 @@ pub(crate) fn promise(case: &Case<'_>) -> Result<(bool, String), String> {
         }
         (_, level) => {
             let level = level.map_or("", Consistency::word);
-            return Err(format!("{} is not checked for being {level}", model.word()));
+            return Err(format!(
+                "the {} model does not support the consistency level {level}",
+                model.word()
+            ));
         }
     };
     Ok((false, less.to_string()))

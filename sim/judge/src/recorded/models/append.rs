@@ -1,11 +1,17 @@
-//! Transactions that append to lists and read them whole, after Elle. The longest read of a key is the order
-//! of its appends, and each other read must be a beginning of it (`incompatible-order`), with no value twice
-//! (`duplicates`), none that nobody appended (`unwritten`) or only in vain (G1a), and not end amid the
-//! appends of another transaction (G1b). A transaction must see its own appends, in order, and nothing else
-//! change (`internal`). From that order come the edges in which `cycle` looks.
+//! Elle's list-append checker, for transactions that append to lists and read whole lists. The
+//! longest read of a key defines its version order, from which the dependency edges for `cycle` are
+//! derived. Other anomalies:
 //!
-//! Appends that were acknowledged and that nobody read come after all that were read, in an order that is
-//! not known; only the first 32 of a key get edges. Source: Kingsbury and Alvaro, Elle (2020).
+//! - `incompatible-order`: a read is not a prefix of the longest read.
+//! - `duplicates`: a read contains a value twice.
+//! - `unwritten`: a read contains a value that was never appended.
+//! - G1a: a read contains a value that only a failed transaction appended.
+//! - G1b: a read ends partway through another transaction's appends.
+//! - `internal`: a transaction does not see its own appends in order, or sees other changes between
+//!   its reads.
+//!
+//! Acknowledged appends that were never read follow all observed appends, in an unknown order. Only
+//! the first 32 per key get edges. Source: Kingsbury and Alvaro, Elle (2020).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +26,7 @@ use crate::recorded::view::{Case, Finding, Outcome, View};
 struct Append<'a> {
     by: usize,
     value: &'a Datum,
-    /// What the same transaction appended to the key just before, and whether it appends no more.
+    /// The same transaction's previous append to the key. `last` marks its final append to the key.
     after: Option<&'a Datum>,
     last: bool,
 }
@@ -28,9 +34,9 @@ struct Append<'a> {
 struct Read<'a> {
     by: usize,
     list: &'a Datum,
-    /// How many values come before the reader's own.
+    /// The number of values that precede the reader's own appends.
     foreign: usize,
-    /// Whether the reader has yet to append to the key, and will.
+    /// Whether the reader's first append to the key comes after this read.
     updates: bool,
 }
 
@@ -47,7 +53,7 @@ struct Lists<'a, 'b> {
     outcome: &'b mut Outcome,
 }
 
-/// Judges transactions on lists.
+/// Checks list-append transactions.
 pub(super) fn check(
     case: &Case<'_>,
     views: &[View<'_>],
@@ -58,7 +64,7 @@ pub(super) fn check(
     for (by, view) in views.iter().enumerate() {
         let mut steps = txn::steps(view, &["append"])?;
         if steps.iter().any(|s| !s.writes && !matches!(s.value, Datum::List(_) | Datum::Absent)) {
-            return Err(view.op.wrong("a read answers a list"));
+            return Err(view.op.wrong("a read must return a list"));
         }
         steps.sort_by_key(|step| step.key);
         for steps in steps.chunk_by(|a, b| a.key == b.key) {
@@ -80,7 +86,8 @@ impl<'a> Lists<'a, '_> {
         self.outcome.add(self.finding(name, key, by, text));
     }
 
-    /// The steps of one transaction on one key.
+    /// Records one transaction's micro-operations on one key, and checks their internal
+    /// consistency.
     fn own(&mut self, by: usize, steps: &[Step<'a>], key: &mut Key<'a>) {
         let last = steps.iter().rposition(|step| step.writes);
         let mut own: Vec<&Datum> = Vec::new();
@@ -102,7 +109,10 @@ impl<'a> Lists<'a, '_> {
             if !end.iter().eq(own.iter().copied())
                 || moved && self.level != Consistency::ReadCommitted
             {
-                let text = format!("it read {}, against its own earlier steps", brief(value));
+                let text = format!(
+                    "the transaction read {}, which contradicts its own earlier operations",
+                    brief(value)
+                );
                 self.wrong("internal", name, &[by], &text);
             } else {
                 let updates = own.is_empty() && last.is_some();
@@ -129,8 +139,11 @@ impl<'a> Lists<'a, '_> {
         let order = items(longest.list);
         if let Some(odd) = key.reads.iter().find(|read| !order.starts_with(items(read.list))) {
             let other = self.views[longest.by].op.name();
-            let text =
-                format!("it read {}, and op {other} read {}", brief(odd.list), brief(longest.list));
+            let text = format!(
+                "the transaction read {}, but op {other} read {}",
+                brief(odd.list),
+                brief(longest.list)
+            );
             return self.wrong("incompatible-order", name, &[odd.by, longest.by], &text);
         }
         let mut updates: Vec<&Read<'a>> = key.reads.iter().filter(|read| read.updates).collect();
@@ -151,7 +164,8 @@ impl<'a> Lists<'a, '_> {
         self.link(name, key, &order, &unread);
     }
 
-    /// Who appended each value of the longest read, and all of those values.
+    /// Returns the valid append behind each value of the longest read, and the set of those values.
+    /// Reports invalid values.
     fn order<'k>(
         &mut self,
         name: &Datum,
@@ -166,12 +180,12 @@ impl<'a> Lists<'a, '_> {
             let append = writers.get(value).copied();
             let wrong = match append {
                 _ if !seen.insert(value) => Some(("duplicates", "twice")),
-                None => Some(("unwritten", "which nobody appended")),
+                None => Some(("unwritten", "which was never appended")),
                 Some(append) if self.views[append.by].status == Status::Fail => {
-                    Some(("G1a", "of a transaction that failed"))
+                    Some(("G1a", "which a failed transaction appended"))
                 }
                 Some(Append { after: Some(after), .. }) if !seen.contains(after) => {
-                    Some(("internal", "without what its transaction appended before"))
+                    Some(("internal", "but not the preceding append of the same writer"))
                 }
                 Some(_) => None,
             };
@@ -181,9 +195,13 @@ impl<'a> Lists<'a, '_> {
             let Some(first) = readers.min_by_key(|read| self.views[read.by].ret) else { continue };
             let by: Vec<usize> =
                 [first.by].into_iter().chain(append.map(|append| append.by)).collect();
-            let finding =
-                self.finding(anomaly, name, &by, &format!("it read {}, {why}", brief(value)));
-            // Without real time its append may still be to come.
+            let finding = self.finding(
+                anomaly,
+                name,
+                &by,
+                &format!("the transaction read {}, {why}", brief(value)),
+            );
+            // Without real-time order, the value may still be appended later in the history.
             let lasts = append.is_some() || self.level == Consistency::Linearizable;
             self.outcome.add(Finding { lasts, ..finding });
         }
@@ -213,12 +231,16 @@ impl<'a> Lists<'a, '_> {
         for read in &key.reads {
             match order[..read.foreign].last().copied().flatten() {
                 Some(append) if append.by == read.by => {
-                    let text = format!("it read {} before it appended that", brief(append.value));
+                    let text =
+                        format!("the transaction read {} before appending it", brief(append.value));
                     self.wrong("internal", name, &[read.by], &text);
                     continue;
                 }
                 Some(append) if !append.last => {
-                    let text = format!("it read {}, amid the appends of another", brief(read.list));
+                    let text = format!(
+                        "the transaction read {}, an intermediate state of another transaction",
+                        brief(read.list)
+                    );
                     self.wrong("G1b", name, &[read.by, append.by], &text);
                     continue;
                 }

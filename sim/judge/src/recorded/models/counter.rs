@@ -1,8 +1,10 @@
-//! A number that is added to and read. As in Jepsen, a read must lie between the least and the most that it
-//! could find: what was acknowledged before it began counts, and what else was asked for before it ended
-//! counts or not, whichever widens the bounds. Maelstrom's counters only converge, so where reads are marked
-//! `:final?` only those are judged. For a linearizable one an order is searched for too. Left out: whether
-//! a number between the bounds is the sum of any choice of adds.
+//! Checks a counter. As in Jepsen, each read must be within a lower and an upper bound. Adds
+//! acknowledged before the read was invoked always count. Other adds invoked before it completed
+//! count only where they widen the bounds. Maelstrom's counters are only eventually consistent, so
+//! if some reads are marked `:final?`, only those are checked. For a linearizable counter, the
+//! checker also searches for a linearization.
+//!
+//! Not checked: whether a value within the bounds is the sum of some subset of the adds.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +14,7 @@ use crate::recorded::options::Consistency;
 use crate::recorded::order::{self, Step, Task};
 use crate::recorded::view::{Case, Finding, Outcome, View};
 
-/// Whether only the final reads count.
+/// Whether only the final reads are checked.
 pub(super) fn eventual(case: &Case<'_>) -> bool {
     match case.options.consistency {
         None => case.recording.calls.iter().any(|call| call.last),
@@ -20,7 +22,7 @@ pub(super) fn eventual(case: &Case<'_>) -> bool {
     }
 }
 
-/// Sums of amounts up to an event.
+/// Prefix sums of added amounts, by event position.
 struct Sums(Vec<(i64, i128)>);
 
 impl Sums {
@@ -36,7 +38,7 @@ impl Sums {
     }
 }
 
-/// Judges one counter.
+/// Checks one counter.
 pub(super) fn check(
     case: &Case<'_>,
     (views, eventual): (&[View<'_>], bool),
@@ -46,7 +48,7 @@ pub(super) fn check(
     let init = match case.init(views[0].key) {
         Datum::Absent => 0,
         Datum::Int(init) => *init,
-        _ => return Err("a counter begins as a whole number".to_string()),
+        _ => return Err("the initial value of a counter must be an integer".to_string()),
     };
     let mut adds = Vec::new();
     let mut reads = Vec::new();
@@ -58,7 +60,7 @@ pub(super) fn check(
                 reads.push((view, 0))
             }
             ("read", _, None | Some(Datum::Absent)) => {}
-            ("add" | "read", ..) => return Err(view.op.wrong("a counter has whole numbers")),
+            ("add" | "read", ..) => return Err(view.op.wrong("counter values must be integers")),
             _ => return view.alien("add, read"),
         }
     }
@@ -81,8 +83,9 @@ pub(super) fn check(
         let most = i128::from(init) + done_down.before(view.op.call) + asked_up.before(view.end());
         if !(least..=most).contains(&i128::from(*found)) {
             within = false;
-            let text = format!("{found} was read; possible was {least} to {most}");
-            // Unless somebody says what is promised, a later `:final?` could excuse it.
+            let text = format!("read returned {found}; expected {least} to {most}");
+            // Without an explicit consistency level, a later `:final?` read could exempt this read
+            // from the check.
             outcome.add(Finding {
                 lasts: linear || view.op.last,
                 ..view.shows("out-of-bounds", text)
@@ -90,7 +93,7 @@ pub(super) fn check(
         }
     }
     if reads.is_empty() {
-        outcome.remark("counters without a read that counts");
+        outcome.remark("counters with no read to check");
     } else if linear && within {
         let key = || Datum::Absent;
         let adds =
@@ -107,7 +110,8 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Keeps the reads that are marked as final, or if none is, each process's last after all adds.
+/// Keeps the reads marked as final. If none is marked, keeps each process's last read, provided it
+/// follows all adds.
 fn keep_final(reads: &mut Vec<(&View<'_>, i64)>, marked: bool, last_add: Option<i64>) {
     if marked {
         return reads.retain(|(view, _)| view.op.last);

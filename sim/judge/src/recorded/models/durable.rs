@@ -1,6 +1,7 @@
-//! Durability: every acknowledged write is reflected by the `ok` reads marked `:final?`. Other reads are not
-//! judged. A write is owed to a final read only if it definitely precedes that read, and there is no search:
-//! each read is judged by itself, because final reads may come from different replicas.
+//! Durability: every acknowledged write is reflected by the `ok` reads marked `:final?`. Other
+//! reads are not checked. A final read must reflect a write only if the write definitely precedes
+//! it. There is no search: each read is checked on its own, because final reads may come from
+//! different replicas.
 
 mod keys;
 mod messages;
@@ -23,7 +24,7 @@ struct Audit<'a> {
     outcome: &'a mut Outcome,
 }
 
-/// Judges one object.
+/// Checks the durability of one object.
 pub(super) fn check(
     case: &Case<'_>,
     views: &[View<'_>],
@@ -111,7 +112,7 @@ impl Audit<'_> {
         Ok(())
     }
 
-    /// Judges a read that found the counter at `init + sum`.
+    /// Checks a read that returned `init + sum`.
     fn counter_read(&mut self, read: usize, sum: i128, init: i64, adds: &[(usize, i128)]) {
         let invoked =
             adds.iter().filter(|(add, _)| self.views[*add].op.call < self.order.end[read]);

@@ -1,6 +1,7 @@
-//! Keys that are not independent, as steps for the search over a map: Knossos's multi-register, whose
-//! operations read and write several keys at once, and keys that are read in ranges. A range runs from one
-//! key up to another and without it; nil is no bound. Left out: limits on how many entries a range brings.
+//! Translates operations on interdependent keys into steps for the search over a map. This covers
+//! Knossos's multi-register, whose operations read and write several keys atomically, and range
+//! reads. A range includes its start and excludes its end, and nil means unbounded. Not supported:
+//! limits on the number of entries that a range returns.
 
 use super::{registers, txn};
 use crate::datum::Datum;
@@ -9,7 +10,7 @@ use crate::recorded::edn::{items, pair};
 use crate::recorded::order::{self, Step, Task};
 use crate::recorded::view::{Case, Outcome, View};
 
-/// Judges transactions on several registers.
+/// Checks multi-register transactions.
 pub(super) fn registers(
     case: &Case<'_>,
     views: &[View<'_>],
@@ -30,7 +31,7 @@ pub(super) fn registers(
     Ok(())
 }
 
-/// Judges keys of which some are read in ranges.
+/// Checks a key-value history that has range reads.
 pub(super) fn ranges(
     case: &Case<'_>,
     views: &[View<'_>],
@@ -38,7 +39,9 @@ pub(super) fn ranges(
     outcome: &mut Outcome,
 ) -> Result<(), String> {
     if case.init != Datum::Absent {
-        return Err("keys that are read in ranges cannot all begin with a value".to_string());
+        return Err(
+            "a history with range reads cannot have one initial value for all keys".to_string()
+        );
     }
     let mut tasks = Vec::new();
     for view in views {
@@ -46,7 +49,7 @@ pub(super) fn ranges(
             tasks.extend(range(view)?.map(|step| Task::new(view, vec![step])));
             continue;
         }
-        let key = view.key.ok_or_else(|| view.op.wrong("it has no key"))?.clone();
+        let key = view.key.ok_or_else(|| view.op.wrong("the operation has no key"))?.clone();
         let op = registers::op(case, view)?;
         let steps = match op.action {
             _ if op.status == Status::Fail => continue,
@@ -64,7 +67,7 @@ pub(super) fn ranges(
 }
 
 fn range(view: &View<'_>) -> Result<Option<Step>, String> {
-    let wrong = || view.op.wrong("a range is asked [from to] and answers [[key value] ..]");
+    let wrong = || view.op.wrong("a range must take [from to] and return [[key value] ..]");
     let (from, to) = pair(view.input).ok_or_else(wrong)?;
     let Some(output) = view.output else { return Ok(None) };
     if !matches!(output, Datum::List(_) | Datum::Absent) {

@@ -1,8 +1,9 @@
-//! The operations of Jepsen's and Maelstrom's kafka workload, as `crate::kafka` judges them: `[:send key
-//! value]`, answered `[:send key [offset value]]`, and `[:poll]`, answered `[:poll {key [[offset value]
-//! ..]}]`. After an `assign` or a crash a consumer may resume anywhere, so it counts as a new one. After a
-//! `subscribe` that holds for each poll, because a rebalance may come at any time. After a poll that did not
-//! complete `ok`, the next may skip records but not go back. Not checked: whether transactions are atomic.
+//! Translates Jepsen's and Maelstrom's kafka workload for `crate::kafka`. `[:send key value]`
+//! completes as `[:send key [offset value]]`, and `[:poll]` as `[:poll {key [[offset value] ..]}]`.
+//! After an `assign` or a crash, a consumer may resume anywhere, so it counts as a new consumer.
+//! After a `subscribe`, every poll counts as a new consumer, because a rebalance may happen at any
+//! time. After a poll that did not complete `ok`, the next may skip records but not go back. Not
+//! checked: whether transactions are atomic.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +13,14 @@ use crate::kafka::{Action, anomalies};
 use crate::recorded::edn::{items, pair, spelled, word};
 use crate::recorded::view::{Case, Finding, Outcome, View};
 
-/// Judges all partitions.
+/// Checks all partitions.
 pub(super) fn check(
     case: &Case<'_>,
     views: &[View<'_>],
     outcome: &mut Outcome,
 ) -> Result<(), String> {
-    // Per process: since which operation it has been one consumer, and whether it subscribes.
+    // For each process: the operation at which its current consumer started, and whether it uses
+    // `subscribe`.
     let mut consumers: BTreeMap<&str, (usize, bool)> = BTreeMap::new();
     let mut ops = Vec::new();
     for view in views {
@@ -56,7 +58,7 @@ pub(super) fn check(
             view.op.id == anomaly.op && view.ret.is_some_and(|ret| ret <= anomaly.at)
         };
         let Some(view) = views.iter().rfind(by) else { continue };
-        // Somebody may yet poll what nobody has.
+        // A later poll may still return a missing record.
         let lasts = !matches!(anomaly.name, "unseen" | "lost-write");
         outcome.add(Finding { at: anomaly.at, lasts, ..view.shows(anomaly.name, anomaly.text) });
     }
@@ -70,8 +72,12 @@ pub(super) fn actions(view: &View<'_>) -> Result<Vec<Action>, String> {
         "assign" | "subscribe" | "crash" | "debug-topic-partitions" => return Ok(Vec::new()),
         _ => return view.alien("send, poll, txn, assign, subscribe, crash"),
     }
-    let wrong =
-        || view.op.wrong("steps are [:send key value] and [:poll {key [[offset value] ..]}]");
+    let wrong = || {
+        view.op.wrong(
+            "expected micro-operations of the form [:send key value] or [:poll \
+             {key [[offset value] ..]}]",
+        )
+    };
     let Datum::List(steps) = view.output.unwrap_or(view.input) else { return Err(wrong()) };
     steps.iter().map(|step| action(step, view.status == Status::Ok).ok_or_else(wrong)).collect()
 }

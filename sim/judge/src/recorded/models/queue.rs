@@ -1,9 +1,11 @@
-//! A queue, first in and first out. A dequeue that answers nil found it empty; a drain is a dequeue of each
-//! value that it answers and one that finds nothing, in any order. Where no value is enqueued twice, most of
-//! what can be wrong shows without a search: `unexpected`, `duplicate`, `reordered`, and `lost` for a value
-//! that was in a queue that somebody found empty (Henzinger, Sezgin and Vafeiadis, Aspect-Oriented
-//! Linearizability Proofs, 2013). What passes is then searched for an order, unless the queue is only
-//! eventual. Left out: queues that deliver at least once.
+//! Checks a FIFO queue. A dequeue that returns nil found the queue empty. A drain counts as one
+//! dequeue per returned value plus one empty dequeue, in any order.
+//!
+//! If no value is enqueued twice, most anomalies are found without a search: `unexpected`,
+//! `duplicate`, `reordered`, and `lost` for a value that was in the queue when it was found empty
+//! (Henzinger, Sezgin and Vafeiadis, Aspect-Oriented Linearizability Proofs, 2013). If there are
+//! none, the checker searches for a linearization, unless the consistency level is eventual. Not
+//! supported: at-least-once queues.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,7 @@ use crate::recorded::options::Consistency;
 use crate::recorded::order::{self, Step, Task};
 use crate::recorded::view::{Case, Finding, Outcome, View};
 
-/// The operations on a queue, by what they did.
+/// The operations on a queue, grouped by effect.
 #[derive(Default)]
 struct Queue<'a> {
     entered: BTreeMap<&'a Datum, Vec<&'a View<'a>>>,
@@ -24,7 +26,7 @@ struct Queue<'a> {
     blind: Vec<&'a View<'a>>,
 }
 
-/// Judges one queue.
+/// Checks one queue.
 pub(super) fn check(
     case: &Case<'_>,
     views: &[View<'_>],
@@ -35,7 +37,10 @@ pub(super) fn check(
     for view in views.iter().filter(|view| view.status != Status::Fail) {
         match (view.f(), view.output) {
             ("enqueue", _) if *view.input == Datum::Absent => {
-                return Err(view.op.wrong("nil is the answer of an empty queue, and no value"));
+                return Err(view.op.wrong(
+                    "cannot enqueue nil, because nil is the result of dequeuing from an empty \
+                     queue",
+                ));
             }
             ("enqueue", _) => queue.entered.entry(view.input).or_default().push(view),
             ("dequeue" | "drain", None) => queue.blind.push(view),
@@ -47,7 +52,7 @@ pub(super) fn check(
                     .for_each(|value| queue.taken.entry(value).or_default().push(view));
                 queue.empty.push(view);
             }
-            ("drain", _) => return Err(view.op.wrong("a drain answers a list")),
+            ("drain", _) => return Err(view.op.wrong("a drain must return a list")),
             _ => return view.alien("enqueue, dequeue, drain"),
         }
     }
@@ -65,7 +70,7 @@ pub(super) fn check(
 }
 
 impl<'a> Queue<'a> {
-    /// Values that were taken more often than they had been enqueued.
+    /// Finds values that were dequeued more often than they had been enqueued.
     fn made_up(&self) -> Vec<Finding> {
         let wrong = |(value, takers): (&&Datum, &Vec<&View<'_>>)| {
             let entered = self.entered.get(value).map_or(&[][..], Vec::as_slice);
@@ -73,10 +78,13 @@ impl<'a> Queue<'a> {
             takers.sort_by_key(|view| view.end());
             let short = |i: &usize| entered.get(*i).is_none_or(|by| by.op.call > takers[*i].end());
             Some(match (0..takers.len()).find(short)? {
-                0 => takers[0]
-                    .shows("unexpected", format!("{} was taken and not enqueued", brief(value))),
+                0 => takers[0].shows(
+                    "unexpected",
+                    format!("{} was dequeued but had not been enqueued", brief(value)),
+                ),
                 i => {
-                    let text = format!("{} was taken more often than enqueued", brief(value));
+                    let text =
+                        format!("{} was dequeued more often than it was enqueued", brief(value));
                     Finding { others: vec![takers[i - 1].n], ..takers[i].shows("duplicate", text) }
                 }
             })
@@ -84,7 +92,7 @@ impl<'a> Queue<'a> {
         self.taken.iter().filter_map(wrong).collect()
     }
 
-    /// Between when a value leaves the queue.
+    /// Returns the earliest and latest positions at which `value` can leave the queue.
     fn leaves(&self, value: &Datum) -> (i64, i64) {
         match (self.entered[value].len(), self.taken.get(value)) {
             (2.., _) => (i64::MIN, i64::MAX),
@@ -93,13 +101,15 @@ impl<'a> Queue<'a> {
         }
     }
 
-    /// Values that were still there when a later one was taken, or nothing was found.
+    /// Finds values that were still queued when a later value was dequeued or the queue was found
+    /// empty.
     fn passed_over(&self, ordered: bool) -> Vec<Finding> {
         let entered =
             self.entered.iter().map(|(value, by)| (by[0].end(), self.leaves(value).0, by[0]));
         let mut stays: Vec<(i64, i64, &View<'_>)> = entered.collect();
         stays.sort_by_key(|(entered, ..)| *entered);
-        // From here on: of the values that had entered by then, the one that stays longest.
+        // Running maximum: each entry now holds the value that stays queued longest among those
+        // enqueued by its position.
         for i in 1..stays.len() {
             if stays[i - 1].1 > stays[i].1 {
                 stays[i] = (stays[i].0, stays[i - 1].1, stays[i - 1].2);
@@ -115,20 +125,24 @@ impl<'a> Queue<'a> {
             else {
                 continue;
             };
-            let text = format!("{} was in the queue, and it was found empty", brief(by.input));
+            let text = format!(
+                "{} was still in the queue when the queue was found empty",
+                brief(by.input)
+            );
             found.push(Finding { others: vec![by.n], lasts: ordered, ..view.shows("lost", text) });
         }
         for (value, takers) in self.taken.iter().filter(|_| ordered) {
             let Some(own) = self.entered.get(value).map(|by| by[0]) else { continue };
             let Some(by) = there(own.op.call, takers[0].end()) else { continue };
             let text =
-                format!("{} was taken while {} was before it", brief(value), brief(by.input));
+                format!("{} was dequeued while {} was ahead of it", brief(value), brief(by.input));
             found.push(Finding { others: vec![by.n, own.n], ..takers[0].shows("reordered", text) });
         }
         found
     }
 
-    /// More values that nobody took, of those before the last drain, than dequeues without an answer explain.
+    /// Reports a loss if more values enqueued before the last drain were never dequeued than
+    /// indeterminate dequeues can explain.
     fn left_over(&self) -> Option<Finding> {
         let drain = self.empty.iter().rfind(|view| view.f() == "drain")?;
         let stays = |(value, by): &(&&Datum, &Vec<&View<'_>>)| {
@@ -136,7 +150,9 @@ impl<'a> Queue<'a> {
         };
         let left = self.entered.iter().filter(stays).count();
         let blind = self.blind.len();
-        let text = format!("{left} values were never taken, and {blind} dequeues had no answer");
+        let text = format!(
+            "{left} values were never dequeued, and only {blind} dequeues were indeterminate"
+        );
         let lost = left > blind && self.blind.iter().all(|view| view.f() != "drain");
         lost.then(|| drain.shows("lost", text))
     }
@@ -146,7 +162,8 @@ impl<'a> Queue<'a> {
         let mut left = 0;
         for (value, views) in &self.entered {
             let taken = self.taken.get(value).map_or(0, Vec::len);
-            // What may not have entered and was never taken has not entered.
+            // An indeterminate enqueue whose value was never dequeued is treated as not having
+            // happened.
             for (i, view) in
                 views.iter().filter(|view| taken > 0 || view.status == Status::Ok).enumerate()
             {
@@ -164,7 +181,8 @@ impl<'a> Queue<'a> {
         }
         let nothing = || vec![Step::Range(Datum::Absent, Datum::Absent, Vec::new())];
         tasks.extend(self.empty.iter().map(|view| Task::new(view, nothing())));
-        // The earliest can do all that later ones can.
+        // The earliest indeterminate dequeues suffice, since they can take effect whenever later
+        // ones can.
         let times = |view: &'_ &'a View<'a>| {
             std::iter::repeat_n(*view, if view.f() == "drain" { left } else { 1 })
         };

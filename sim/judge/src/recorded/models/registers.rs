@@ -1,7 +1,9 @@
-//! Registers, keys, logs and locks, each as a part for the crate's search. A lock is a register that is
-//! compared and set between free and held; as in Knossos, anybody may release it. Here the two conventions
-//! differ: a compare-and-set that failed is left out or has found another value, and a read of nil has found
-//! nothing or says nothing.
+//! Checks registers, keys, logs and locks, each as a `Part` for the linearizability search. A lock
+//! is a compare-and-set register that is either free or held. As in Knossos, any process may
+//! release it.
+//!
+//! Options select between two conventions. A failed compare-and-set is either ignored or means that
+//! the value differed. A nil read either means that the value is absent or matches any value.
 
 use crate::account::possible;
 use crate::datum::Datum;
@@ -14,7 +16,7 @@ use crate::recorded::precedence::program_order;
 use crate::recorded::view::{Case, NO_ORDER, Outcome, View};
 use crate::ways::{Found, search};
 
-/// Judges the operations on one value.
+/// Checks the operations on one object.
 pub(super) fn check(
     case: &Case<'_>,
     views: &[View<'_>],
@@ -46,17 +48,17 @@ pub(super) fn check(
     let possible: Vec<String> = possible.iter().map(|answer| tame(answer, 60)).collect();
     let failing = &views[failure.op];
     let text = match (failing.f(), possible.as_slice()) {
-        ("acquire", _) => "the lock was held all the while".to_string(),
-        ("release", _) => "the lock was free all the while".to_string(),
+        ("acquire", _) => "the lock was held for the entire operation".to_string(),
+        ("release", _) => "the lock was free for the entire operation".to_string(),
         (_, []) => NO_ORDER.to_string(),
-        (_, [one]) => format!("possible was: {one}"),
-        (_, many) => format!("possible were: {}", many.join(" | ")),
+        (_, [one]) => format!("legal result: {one}"),
+        (_, many) => format!("legal results: {}", many.join(" | ")),
     };
     outcome.add(failing.shows("", text));
     Ok(())
 }
 
-/// What an operation does to its value.
+/// Converts a recorded operation to an `Op` on its object.
 pub(super) fn op(case: &Case<'_>, view: &View<'_>) -> Result<Op, String> {
     let known = match case.model {
         Model::Register => "read, write",
@@ -80,7 +82,7 @@ pub(super) fn op(case: &Case<'_>, view: &View<'_>) -> Result<Op, String> {
         "append" => Action::Append(view.input.clone(), None),
         "cas" => {
             let (old, new) =
-                pair(view.input).ok_or_else(|| view.op.wrong("a cas has [old new]"))?;
+                pair(view.input).ok_or_else(|| view.op.wrong("a cas must take [old new]"))?;
             let compared = view.status == Status::Fail && case.options.failed_cas_compared;
             let done = !compared && view.output != Some(&Datum::Bool(false));
             let op = view.asks(Action::Cas(old.clone(), new.clone(), Some(done)));

@@ -1,11 +1,12 @@
-//! Transactions that read and write registers, after Elle. A register forgets, so little is known of the
-//! order of its values: the first comes before all others, and what a transaction read comes before what it
-//! wrote. Only edges that follow from this are drawn, so what is found is wrong, and not all that is wrong is
-//! found. It is enough for aborted and intermediate reads, lost updates, write skew and long forks.
-//! Under strict serializability, real time orders values too, as with Elle's `linearizable-keys?`.
+//! Elle's rw-register checker, for transactions that read and write registers. A write destroys the
+//! previous value, so the version order is only partly known: the initial value precedes all
+//! others, and a value that a transaction read precedes the value it wrote. Only edges that follow
+//! from these rules are added, so the check is sound but not complete. It detects aborted and
+//! intermediate reads, lost updates, write skew and long forks. Under strict serializability, real
+//! time also orders versions, as with Elle's `linearizable-keys?`.
 //!
-//! A value that no transaction of the history wrote is taken to come from a writer that was not recorded, as
-//! Elle and Jepsen's test for long forks take it; such values are counted.
+//! A value that no transaction in the history wrote is attributed to an unrecorded writer, as in
+//! Elle and Jepsen's long-fork test. Such values are counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,19 +18,19 @@ use crate::recorded::edn::brief;
 use crate::recorded::options::Consistency;
 use crate::recorded::view::{Case, Finding, Outcome, View};
 
-/// What is known of one value of a key.
+/// The transactions that wrote or read one value of a key.
 #[derive(Default)]
 struct Version<'a> {
-    /// Who wrote it, and whether as the last of their writes to the key.
+    /// Each writer, and whether this was its last write to the key.
     writers: Vec<(usize, bool)>,
     readers: Vec<usize>,
-    /// Who read it and then wrote, and what.
+    /// Each transaction that read this value and then wrote the key, with the value it wrote.
     next: Vec<(usize, &'a Datum)>,
 }
 
 type Key<'a> = BTreeMap<&'a Datum, Version<'a>>;
 
-/// Judges transactions on registers.
+/// Checks rw-register transactions.
 pub(super) fn check(
     case: &Case<'_>,
     views: &[View<'_>],
@@ -46,7 +47,9 @@ pub(super) fn check(
             if let Some(odd) = own(case, by, steps, keys.entry(steps[0].key).or_default()) {
                 let key = brief(odd.key);
                 let value = brief(odd.value);
-                let text = format!("key {key}: it read {value}, against its own other steps");
+                let text = format!(
+                    "key {key}: the transaction read {value}, which contradicts its own operations"
+                );
                 outcome.add(Finding { others: vec![view.n], ..view.shows("internal", text) });
             }
         }
@@ -79,7 +82,8 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Takes in the steps of one transaction on one key; a read that goes against the others is returned.
+/// Records one transaction's micro-operations on one key. Returns the first internally inconsistent
+/// read, if any.
 fn own<'a>(case: &Case<'_>, by: usize, steps: &[Step<'a>], key: &mut Key<'a>) -> Option<Step<'a>> {
     let last = steps.iter().rposition(|step| step.writes);
     let mut wrote = false;
@@ -102,7 +106,8 @@ fn own<'a>(case: &Case<'_>, by: usize, steps: &[Step<'a>], key: &mut Key<'a>) ->
     odd
 }
 
-/// Draws the edges of a key that begins with a value. Returns each installed value with its writer.
+/// Adds the dependency edges of a key whose initial value is `init`. Returns each installed value
+/// with its writer.
 fn link<'a>(
     views: &[View<'_>],
     (name, init): (&'a Datum, &Datum),
@@ -116,7 +121,7 @@ fn link<'a>(
     let mut written = Vec::new();
     for (&value, version) in key.iter().filter(|(value, _)| **value != init) {
         let mut wrong = |anomaly, reader: usize, by: usize, why: &str| {
-            let text = format!("key {}: it read {}, {why}", brief(name), brief(value));
+            let text = format!("key {}: the transaction read {}, {why}", brief(name), brief(value));
             outcome
                 .add(Finding { others: vec![views[by].n], ..views[reader].shows(anomaly, text) });
         };
@@ -126,11 +131,11 @@ fn link<'a>(
             (_, None) => continue,
             (Some(&(by, last)), Some(&reader)) => {
                 if views[by].status == Status::Fail {
-                    wrong("G1a", reader, by, "of a transaction that failed");
+                    wrong("G1a", reader, by, "which a failed transaction wrote");
                 } else if version.readers.contains(&by) {
-                    wrong("internal", by, by, "before it wrote that");
+                    wrong("internal", by, by, "before writing it");
                 } else if !last {
-                    wrong("G1b", reader, by, "which its transaction wrote over");
+                    wrong("G1b", reader, by, "which its writer later overwrote");
                 }
                 if views[by].status == Status::Fail || !last {
                     continue;
@@ -139,7 +144,8 @@ fn link<'a>(
             }
             (None, Some(_)) => {
                 outcome.remark(
-                    "values that were read and that no transaction wrote, not held against it",
+                    "values that were read but that no transaction wrote (not treated as \
+                     anomalies)",
                 );
                 *nodes += 1;
                 *nodes - 1

@@ -161,7 +161,8 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Each final read contains the appends that it is owed, and no element that was never appended.
+    /// Checks that each final read contains the appends that precede it, and no element that was
+    /// never appended.
     fn check_appends(&mut self, key: Option<&Datum>, accesses: &Accesses<'_>) {
         let Accesses { writes, appends, final_reads } = accesses;
         let is_set = self.case.model == Model::Set;

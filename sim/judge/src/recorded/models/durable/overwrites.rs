@@ -17,12 +17,12 @@ pub(super) struct Overwrites<'a> {
     next_end: BTreeMap<usize, i64>,
 }
 
-/// What is known of the acknowledged writes that precede one read.
+/// A summary of the acknowledged writes that precede one read.
 pub(super) struct Horizon {
     read_start: i64,
-    /// The latest start among them, if there are any.
+    /// The latest start among the preceding writes, if there are any.
     pub latest_start: Option<i64>,
-    /// The read's nearest `:after` ancestor among them.
+    /// The read's nearest `:after` ancestor among the preceding writes.
     previous: Option<usize>,
 }
 
