@@ -51,8 +51,8 @@ pub(super) fn check(
         ("acquire", _) => "the lock was held for the entire operation".to_string(),
         ("release", _) => "the lock was free for the entire operation".to_string(),
         (_, []) => NO_ORDER.to_string(),
-        (_, [one]) => format!("legal result: {one}"),
-        (_, many) => format!("legal results: {}", many.join(" | ")),
+        (_, [one]) => format!("expected: {one}"),
+        (_, many) => format!("expected one of: {}", many.join(" | ")),
     };
     outcome.add(failing.shows("", text));
     Ok(())
